@@ -4,7 +4,7 @@ export { isDiskFullError } from "./env/disk-space.ts";
 export { EventLoopBudget, log2BytesPerWorkUnit } from "./env/event-loop-budget.ts";
 export { removeLockSocketAtExit } from "./env/node-disk.ts";
 export type { RawCursor } from "./iterator/raw-cursor.ts";
-export { tombstonesPassedBy } from "./iterator/scan.ts";
+export { omitBlobValues, tombstonesPassedBy } from "./iterator/scan.ts";
 export { type HalfOpenRange, type LostKeys, LostKeysError } from "./manifest/lost-keys.ts";
 export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
 export { PrivateView } from "./open-private.ts";

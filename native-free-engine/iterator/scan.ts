@@ -48,6 +48,12 @@ export function tombstonesPassedBy(scan: Scan): number {
   return scan instanceof EngineScan ? scan.tombstonesPassed : 0;
 }
 
+/** Makes a new scan return an empty value in place of each one that is in a blob file, which saves its read. */
+export function omitBlobValues(scan: Scan): Scan {
+  if (scan instanceof EngineScan) EngineScan.omitBlobValues(scan);
+  return scan;
+}
+
 export function isReverseScan(scan: Scan): boolean {
   return scan instanceof EngineScan && scan.isReverse;
 }
@@ -61,6 +67,7 @@ export class EngineScan implements Scan {
   /** The blob values of the current batch that are not read yet. */
   #blobReads: BlobReadBatch | undefined;
   #remainingEntryCount: number;
+  #omitsBlobValues = false;
   #isReading = false;
   #closed = false;
   #hasReachedEnd = false;
@@ -73,6 +80,11 @@ export class EngineScan implements Scan {
     this.#options = options;
     this.#remainingEntryCount = options.limit;
     this.#emptyValue = options.values ? undefined : allocateResultBytes(0);
+  }
+
+  /** Static, so that it is not among the names of a user's scan. */
+  static omitBlobValues(scan: EngineScan): void {
+    scan.#omitsBlobValues = true;
   }
 
   get isReverse(): boolean {
@@ -225,7 +237,8 @@ export class EngineScan implements Scan {
     for (let i = 0; i < prefixLength; i++) key[i] = bytes[prefixAt + i]!;
     for (let i = 0; i < suffixLength; i++) key[prefixLength + i] = bytes[suffixAt + i]!;
     if (this.#emptyValue !== undefined) return [key, this.#emptyValue];
-    if (isBlobReference(cursor.kind)) return [key, this.#readBlob(cursor)];
+    if (isBlobReference(cursor.kind))
+      return [key, this.#omitsBlobValues ? allocateResultBytes(0) : this.#readBlob(cursor)];
     const { viewableBuffer, valueAt, valueLength } = cursor;
     const value =
       viewableBuffer === undefined

@@ -59,4 +59,6 @@ export interface StoreContext {
   readonly dotAllocator: DotAllocator;
   /** Applies the given expiry horizons. Default: the current ones. */
   decode(record: Uint8Array, horizons?: readonly Horizon[]): Versions;
+  /** Like `decode`, but also accepts a header, whose values are all zeros. */
+  decodeMetadata(entry: Uint8Array, horizons?: readonly Horizon[]): Versions;
 }

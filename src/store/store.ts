@@ -27,6 +27,7 @@ import type { Versions } from "../model/versions/versions.ts";
 import { decodeRing } from "../protocol/codec/ring.ts";
 import { ActorTable } from "./encoding/actor-table.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./encoding/keyspace.ts";
+import { type Layout, layoutOf } from "./encoding/placement.ts";
 import { ensureStoreFormat, ringWrites } from "./encoding/store-format.ts";
 import { scanBatches } from "./engine/scan-batches.ts";
 import { storeBytesOf } from "./engine/store-bytes.ts";
@@ -53,7 +54,7 @@ import { ExpiryHorizons } from "./state/expiry-horizons.ts";
 import { GcStatistics } from "./state/gc-statistics.ts";
 import { GcWatermarks } from "./state/gc-watermarks.ts";
 import { HintCounts } from "./state/hint-counts.ts";
-import { KeyIndex, unindexedDeletesOf } from "./state/key-index.ts";
+import { type IndexProgress, KeyIndex, loadProgress } from "./state/key-index.ts";
 import { MerkleTrees } from "./state/merkle-trees.ts";
 import { StoredLocks } from "./state/stored-locks.ts";
 import { SweptWatermarks } from "./state/swept-watermarks.ts";
@@ -75,6 +76,8 @@ export interface StoreOptions {
   readonly summaryStoreBytesMin?: number;
   /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
   readonly rewrittenValueBytesMax?: number;
+  /** The conversion of old records frees their space each time it has moved this many bytes. Default: 64 MiB. */
+  readonly conversionStepBytes?: number;
   /** The size of the log that watches follow. Default: 16 MiB. */
   readonly changeLogBytes?: number | undefined;
   /** Called once if the engine can no longer write. The node must then restart. */
@@ -84,8 +87,6 @@ export interface StoreOptions {
   /** Connects the store to the repair of damaged tables (healing/healer.ts). */
   readonly healing?: {
     readonly unrefilledKeys: UnrefilledKeysView;
-    /** True while the engine lists keys of which a quarantine has removed the only copy. */
-    hasLostKeys(): boolean;
     onCorruption(error: EngineError): void;
     damagedTables(): readonly DamagedTable[];
     scrub(action: ScrubAction): ScrubReport;
@@ -123,7 +124,6 @@ export class Store {
   readonly #healing: StoreOptions["healing"];
   readonly #checkpoints: StoreCheckpoints;
   readonly #gc: StoreGc;
-  readonly #indexStarted: Promise<void>;
   readonly #compaction: ManualCompaction;
   readonly #records: RecordStore;
   readonly #discarded: DiscardedRecords;
@@ -153,14 +153,12 @@ export class Store {
       options.clock ?? defaultClock,
       options.sleep ?? sleep,
     );
-    const store = new Store(options, actors, watermarks, horizons);
     // The healer reopens the store of a running node, which must survive an unreadable ring.
     const saved = await engine.get(metaKey("ring")).catch(() => undefined);
     const ring = saved && decodeRing(saved);
-    store.#records.unindexedDeletes = unindexedDeletesOf(ring);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
-    await store.#indexStarted;
-    return store;
+    const layout = layoutOf(ring, options.vectorEntriesMax !== undefined);
+    return new Store(options, actors, watermarks, horizons, layout, await loadProgress(engine));
   }
 
   private constructor(
@@ -168,6 +166,8 @@ export class Store {
     actors: ActorTable,
     watermarks: GcWatermarks,
     horizons: ExpiryHorizons,
+    layout: Layout,
+    progress: IndexProgress,
   ) {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
@@ -191,11 +191,16 @@ export class Store {
       gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
       locks: new StoredLocks(),
-      index: new KeyIndex(
+      index: new KeyIndex(progress, {
         engine,
-        (error) => this.#reportIfFatal(error),
-        () => options.healing?.hasLostKeys() === true,
-      ),
+        actors,
+        usesKeyEntries: () => this.#records.layout.usesKeyEntries,
+        repairEntries: (keys) => this.#writer.repairEntries(keys),
+        moveRecords: (keys) => this.#writer.moveRecords(keys),
+        sleep: options.sleep,
+        compactedBytesMin: options.conversionStepBytes,
+        onError: (error) => this.#reportIfFatal(error),
+      }),
       changes: new ChangeFeed({
         partitions,
         capacityBytes: options.changeLogBytes ?? changeLogBytesDefault,
@@ -218,6 +223,7 @@ export class Store {
       }),
       unrefilledKeys: options.healing?.unrefilledKeys,
       decode: (record, past) => this.#records.decode(record, past),
+      decodeMetadata: (entry, past) => this.#records.decodeMetadata(entry, past),
     };
     this.#context = context;
     const onFailure = (error: unknown): void => {
@@ -225,7 +231,6 @@ export class Store {
       if (!(error instanceof ClusterError && error.code === "CLOSED")) this.#hasFailedWrite = true;
       this.#reportIfFatal(error);
     };
-    const keepTimes = vectorEntriesMax !== undefined;
     const listingDeps: LiveKeysDeps = {
       isSound: () => !this.#isClosed && !this.#hasFailedWrite,
       pendingKeysOf: (bucket) =>
@@ -235,7 +240,7 @@ export class Store {
       waitForWrites: (bucket) => this.#writer.waitForWrites(bucket),
       ...context,
     };
-    const isSoleMember = (): boolean => this.#records.unindexedDeletes === "all";
+    const isSoleMember = (): boolean => this.#records.layout.unindexedDeletes === "all";
     const isWriting = (): boolean => !this.#records.cache.isEmpty;
     const liveKeys = new LiveKeys(listingDeps);
     const expiredRanges = new ExpiredRanges({ isSoleMember, isWriting, ...listingDeps });
@@ -244,7 +249,7 @@ export class Store {
     this.#records = new RecordStore({
       actors,
       onFailure,
-      keepTimes,
+      layout,
       liveKeys,
       expiredRanges,
       ...context,
@@ -257,7 +262,9 @@ export class Store {
     this.#pageReader = new PageReader(context);
     this.#snapshots = new StoreSnapshots(context);
     this.#checkpoints = new StoreCheckpoints(context, options.checkpoint);
-    this.#startupScan = loadSummary(context)
+    const hasSummary = loadSummary(context);
+    context.index.start();
+    this.#startupScan = hasSummary
       ? undefined
       : new StartupScan({
           onDamage: (partition, error) => {
@@ -268,11 +275,7 @@ export class Store {
           sleep: options.sleep ?? sleep,
           ...context,
         });
-    this.#indexStarted = context.index.start();
     this.#gc = new StoreGc({
-      indexStarted: this.#indexStarted.catch(() => {
-        this.#isClosed = true;
-      }),
       writes: this.#writer,
       records,
       hintsCounted: this.#startupScan?.hintsCounted ?? Promise.resolve(),
@@ -301,6 +304,11 @@ export class Store {
 
   deliverOutcomes(): void {
     this.#outcomes.deliverPending();
+  }
+
+  /** Resolves when the conversion of old records has finished or stopped, or cannot start yet. */
+  converted(): Promise<void> {
+    return this.#context.index.converted();
   }
 
   /** Resolves when the startup scan and the build of the key index have finished. */
@@ -608,7 +616,8 @@ export class Store {
     horizons.mayAdvance = false;
     await engine.batch(ringWrites(bytes), options);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
-    this.#records.unindexedDeletes = unindexedDeletesOf(ring);
+    this.#records.layout = layoutOf(ring, this.#records.layout.keepTimes);
+    this.#context.index.start();
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */
@@ -620,8 +629,10 @@ export class Store {
     const range = rangeOfPartition(partition, this.#context.partitions);
     const { watermarks, swept } = this.#context;
     const watermark = watermarks.get(partition);
-    const scan = this.#context.engine.scan({ ...range, values: false });
     try {
+      const rebuild = this.#context.index.waitForTokenEntries();
+      if (rebuild !== undefined) await rebuild;
+      const scan = this.#context.engine.scan({ ...range, values: false });
       for await (const pairs of scanBatches(scan, keysPerDeleteBatch)) {
         if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
         const keys = pairs.flatMap(([engineKey]) => decodeRecordKey(engineKey) ?? []);

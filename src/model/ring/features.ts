@@ -32,6 +32,9 @@ export const removalEpochs: Feature = { protocol: 8, release: "0.8.0" };
 /** The admin command `rebalance`. */
 export const rebalancing: Feature = { protocol: 8, release: "0.8.0" };
 
+/** A node stores a record with a value in its key entry, where release 0.7.0 would not find it. */
+export const keyOrderedRecords: Feature = { protocol: 8, release: "0.8.0" };
+
 /** Whether every member supports the feature. */
 export function supports(ring: RingState, feature: Feature): boolean {
   return ring.protocol >= feature.protocol;

@@ -3,9 +3,9 @@
  *
  *   1 meta    name                    node metadata
  *   2 actor   index (4)               actor table entry
- *   3 data    user key                this node's record of the key
+ *   3 data    user key                the token entry of a data record (placement.ts)
  *   4 hint    target (4), user key    a record stored for an unreachable node
- *   5 index   bucket length (1), bucket, key    lists the data records in key order
+ *   5 index   bucket length (1), bucket, key    the key entry of a data record
  *
  *   user key  token (8), bucket length (1), bucket, key
  *

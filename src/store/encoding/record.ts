@@ -2,7 +2,7 @@
  * Encodes and decodes the stored versions of a key. Numbers are varints of up to 53 bits, and
  * actors are indexes into the actor table.
  *
- *   record      header (1), receipts?, vector?, dots?, operations?, siblings
+ *   record      first byte (1), receipts?, vector?, dots?, operations?, siblings
  *   receipts    length, bytes
  *   vector      2 × count + 1 if entries have times, then each: actor, counter, time?
  *   dots        count, then each: actor, counter
@@ -15,9 +15,15 @@
  *               field name?, role (1)?, time − since?
  *               a log's head has the code 126 as its role, and then: nonce (4), first entry
  *
- * The header's two high bits are one of the tags below, and its other bits are flags. After tombstone GC,
+ * The first byte's two high bits are one of the tags below, and its other bits are flags. After tombstone GC,
  * a record with one sibling has about 12 bytes of overhead.
+ *
+ * An entry (placement.ts) may start with a marker, which no record starts with:
+ *
+ *   key entry    1, record
+ *   token entry  2, the record's header: the record with each value replaced by its length
  */
+import { valueBytesMax } from "../../../native-free-engine/base/limits.ts";
 import {
   asRepeated,
   noOperations,
@@ -54,6 +60,9 @@ interface EncodeOptions {
   readonly mayBeUnmigrated?: boolean;
 }
 
+export const recordMarker = 1;
+export const headerMarker = 2;
+
 const headerTagMask = 0xc0;
 /** The only sibling has the mark `followsExpiry`. With the tag, the mark takes no space. */
 const followerTag = 0x00;
@@ -89,6 +98,10 @@ const recordWriter = new RecordWriter();
 const headerWriter = new RecordWriter();
 /** The writer of the running call. */
 let writer = recordWriter;
+/** True while a header is encoded or decoded. */
+let omitsValues = false;
+/** The values of a decoded header are views of this buffer. Nothing reads it, so it takes no physical memory. */
+let zeros = new Uint8Array(1024);
 const noBytes = new Uint8Array(0);
 const reader = new WireReader(noBytes);
 const noDots: readonly Dot[] = [];
@@ -106,21 +119,51 @@ export function encodeRecord(
   actors: ActorIndex,
   options: EncodeOptions,
 ): Uint8Array {
-  writer = recordWriter;
-  return encode(versions, actors, options);
+  return encode(versions, actors, options, undefined);
 }
 
-/** Encodes a record without its values. Only the next call of this function overwrites the result. */
+/** Like `encodeRecord`, with the marker of a key entry. Both functions use one buffer. */
+export function encodeKeyEntry(
+  versions: Versions,
+  actors: ActorIndex,
+  options: EncodeOptions,
+): Uint8Array {
+  return encode(versions, actors, options, recordMarker);
+}
+
+/** Encodes a record's header, with its marker. Only the next call of this function overwrites the result. */
 export function encodeHeader(
   versions: Versions,
   actors: ActorIndex,
   options: EncodeOptions,
 ): Uint8Array {
-  writer = headerWriter;
-  return encode(withoutValues(versions), actors, options);
+  return encode(versions, actors, options, headerMarker);
 }
 
-function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions): Uint8Array {
+export function holdsRecord(keyEntry: Uint8Array | undefined): boolean {
+  return keyEntry !== undefined && keyEntry.length > 0 && keyEntry[0] === recordMarker;
+}
+
+export function holdsHeader(tokenEntry: Uint8Array | undefined): boolean {
+  return tokenEntry !== undefined && tokenEntry.length > 0 && tokenEntry[0] === headerMarker;
+}
+
+/**
+ * Whether release 0.7.0 wrote the key entry for a record of 1,024 bytes or more. It then holds that record
+ * with empty values. The entry of a small row starts with a zero byte instead, and is ignored.
+ */
+export function holdsOldHeader(keyEntry: Uint8Array): boolean {
+  return keyEntry.length > 0 && keyEntry[0]! > headerMarker;
+}
+
+function encode(
+  versions: Versions,
+  actors: ActorIndex,
+  options: EncodeOptions,
+  marker: number | undefined,
+): Uint8Array {
+  omitsValues = marker === headerMarker;
+  writer = omitsValues ? headerWriter : recordWriter;
   const { vector, dots, operations, siblings, receipts } = versions;
   const single = singleSiblingOf(versions);
   let header = single?.role === undefined ? plainTag : overwriteTag;
@@ -132,6 +175,7 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
   if (single !== undefined)
     header |= isSingleSibling | ((flagsOf(single) & singleFlagsMask) << singleFlagsShift);
   writer.reset(encodedBytesMax(versions) + (receipts?.length ?? 0));
+  if (marker !== undefined) writer.byte(marker);
   writer.byte(header);
   if (receipts !== undefined) writeBlock(receipts);
   if (vector.length > 0) writeVector(vector, actors, options.keepTimes);
@@ -143,7 +187,8 @@ function encode(versions: Versions, actors: ActorIndex, options: EncodeOptions):
   if (single === undefined) writeSiblings(siblings, actors, options);
   else {
     writeBasicFields(single, actors);
-    writer.bytes(single.value);
+    if (omitsValues) writer.varint(single.value.length);
+    else writer.bytes(single.value);
   }
   return writer.take();
 }
@@ -161,7 +206,7 @@ function singleSiblingOf({ siblings, receipts }: Versions): Sibling | undefined 
 
 /**
  * Decodes the record in `bytes[start, end)`, so that a record in a block needs no copy or view. The
- * values are views of `bytes` and keep its buffer alive.
+ * values are views of `bytes` and keep its buffer alive. A key entry's marker is skipped. A header is invalid.
  */
 export function decodeRecord(
   bytes: Uint8Array,
@@ -169,6 +214,26 @@ export function decodeRecord(
   start = 0,
   end = bytes.length,
 ): DecodedRecord {
+  omitsValues = false;
+  return decode(
+    bytes,
+    actors,
+    bytes[start] === recordMarker && start < end ? start + 1 : start,
+    end,
+  );
+}
+
+/**
+ * Decodes a record or a header. The values of a header have the right length, but are all zeros, so the
+ * result serves only digests, statistics and listings of keys.
+ */
+export function decodeMetadata(bytes: Uint8Array, actors: ActorIndex): DecodedRecord {
+  if (!holdsHeader(bytes)) return decodeRecord(bytes, actors);
+  omitsValues = true;
+  return decode(bytes, actors, 1, bytes.length);
+}
+
+function decode(bytes: Uint8Array, actors: ActorIndex, start: number, end: number): DecodedRecord {
   reader.setRange(bytes, start, end);
   try {
     return { kind: "versions", versions: readRecord(actors) };
@@ -219,8 +284,10 @@ export function valueBytesOf({ siblings }: Versions): number {
 
 function encodedBytesMax({ vector, dots, operations, siblings }: Versions): number {
   let bytes = 40 + 24 * vector.length + 16 * dots.length + 16 * operations.length;
-  for (const { value, counterBase, field } of siblings)
-    bytes += 100 + value.length + (counterBase?.replaced.length ?? 0) + 3 * (field?.length ?? 0);
+  for (const { value, counterBase, field } of siblings) {
+    bytes += 100 + (counterBase?.replaced.length ?? 0) + 3 * (field?.length ?? 0);
+    if (!omitsValues) bytes += value.length;
+  }
   return bytes;
 }
 
@@ -269,7 +336,8 @@ function writeSiblings(
     writer.byte(flagsOf(sibling) & ~(isSetAtWrite ? siblingHasExpirySetAt : 0));
     writeBasicFields(sibling, actors);
     writeOptionalFields(sibling, isSetAtWrite);
-    writeBlock(sibling.value);
+    writer.varint(sibling.value.length);
+    if (!omitsValues) writer.bytes(sibling.value);
   }
 }
 
@@ -379,13 +447,13 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
   const roleByte = (flags & siblingHasRole) !== 0 ? reader.u8() : undefined;
   if (roleByte === logIdCode) {
     const logId = { nonce: reader.u32(), first: reader.varint() };
-    return { dot, operation, time, expiresAt, value: reader.view(reader.varint()), logId };
+    return { dot, operation, time, expiresAt, value: readValue(false), logId };
   }
   const role = roleByte === undefined ? undefined : roleOf(roleByte);
   const isSetAtWrite = roleByte !== undefined && roleByte >= roleExpirySetAtWrite;
   const since = (flags & siblingHasSince) !== 0 ? time - reader.varint() : undefined;
   if (since !== undefined && since < 0) reader.fail("key was created before time 0");
-  const value = reader.view(isSingle ? reader.end - reader.at : reader.varint());
+  const value = readValue(isSingle);
   const sibling = { dot, operation, time, expiresAt, value };
   if (flags < siblingHasExpirySetAt) return sibling;
   const followsExpiry = (flags & siblingFollowsExpiry) !== 0 ? true : undefined;
@@ -397,6 +465,14 @@ function readSibling(actors: ActorIndex, flags: number, isSingle: boolean): Sibl
     since,
     followsExpiry,
   });
+}
+
+function readValue(isSingle: boolean): Uint8Array {
+  if (!omitsValues) return reader.view(isSingle ? reader.end - reader.at : reader.varint());
+  const length = reader.varint();
+  if (length > valueBytesMax) reader.fail(`value of ${length} bytes`);
+  if (length > zeros.length) zeros = new Uint8Array(valueBytesMax);
+  return new Uint8Array(zeros.buffer, 0, length);
 }
 
 function roleOf(byte: number): SiblingRole {

@@ -25,7 +25,7 @@ type TokenRange = readonly [first: number, last: number];
 export interface DamageEntry extends TableDamage {
   /** Tokens are stored instead of partitions, because a quarantine may precede reading the ring. */
   readonly tokens: readonly TokenRange[];
-  /** True if the key index still lists every key that was lost with the file. */
+  /** True if every record that was lost with the file still has a key entry or a header. */
   readonly isIndexed?: boolean;
 }
 

@@ -1,11 +1,11 @@
 /**
  * Runs a node's store and repairs its damaged tables and blob files:
  *
- * 1. Write the replacement tables while the store keeps serving.
+ * 1. Write the replacement tables, and find the lost records (lost-records.ts), while the store keeps serving.
  * 2. Queue new work, close the store, and durably mark the affected partitions as rebuilding.
  * 3. Install the replacement tables.
  * 4. Open a new store, which has new actor IDs and rebuilds its Merkle trees and counts. It also
- *    rebuilds the key index if that may have lost entries.
+ *    rebuilds the key index, which makes the two entries of each key agree again.
  * 5. Report the damage, and fail reads of the lost keys, until anti-entropy has refilled them
  *    (unrefilled-keys.ts).
  *
@@ -38,13 +38,9 @@ import type { RingState } from "../../model/ring/ring-state.ts";
 import type { Versions } from "../../model/versions/versions.ts";
 import { decodeRing } from "../../protocol/codec/ring.ts";
 import { kindData, metaKey } from "../encoding/keyspace.ts";
+import { layoutOf } from "../encoding/placement.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
-import {
-  affectsKeyIndex,
-  invalidateKeyIndex,
-  isIndexComplete,
-  losesIndexEntries,
-} from "../state/key-index.ts";
+import { invalidateKeyIndex, isIndexComplete } from "../state/key-index.ts";
 import { Store, type StoreOptions } from "../store.ts";
 import {
   affectedPartitions,
@@ -57,6 +53,7 @@ import {
   toTableLoss,
   withoutPartitions,
 } from "./damage-log.ts";
+import { findLostRecords, losesKeyEntries, losesTokenEntries } from "./lost-records.ts";
 import { restoreFromReturnedFiles } from "./returned-files.ts";
 import { Scrubber, type ScrubSettings } from "./scrubber.ts";
 import { rangesOfPartitions, type SoleCopies, splitLosses } from "./sole-copies.ts";
@@ -201,7 +198,6 @@ export class Healer {
   #openStore(options: HealerOptions, unrefilledKeys = this.#state.unrefilledKeys): Promise<Store> {
     const healing = {
       unrefilledKeys,
-      hasLostKeys: () => this.repair.lostKeys.length > 0,
       onCorruption: (error: EngineError) => this.repair.report(error),
       damagedTables: () => this.#damagedTables(),
       scrub: (action: ScrubAction) => this.#scrub(action),
@@ -365,7 +361,7 @@ export class Healer {
     const options = this.#opened?.options;
     const isSole = options
       ? Array.from({ length: options.partitions }, (_, partition) => this.#isSoleOwner(partition))
-      : (this.#savedOwners()?.map(({ length }) => length === 1) ?? []);
+      : (this.#savedRing()?.owners.map(({ length }) => length === 1) ?? []);
     return {
       ranges: rangesOfPartitions(isSole),
       listed: this.repair.lostKeys,
@@ -373,9 +369,9 @@ export class Healer {
     };
   }
 
-  #savedOwners(): RingState["owners"] | undefined {
+  #savedRing(): RingState | undefined {
     const savedRing = this.repair.readMetadata(metaKey("ring"));
-    return savedRing && decodeRing(savedRing)?.owners;
+    return savedRing && decodeRing(savedRing);
   }
 
   #logLoss(losses: readonly { readonly file: string }[]): void {
@@ -430,14 +426,21 @@ export class Healer {
     let lostKeys: readonly LostKeys[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
       const sole = this.#soleCopies();
-      const split = splitLosses(losses, sole);
+      const search = { engine, sole, pause: () => this.repair.pause() };
+      const { usesKeyEntries } = layoutOf(this.#savedRing(), false);
+      const split = splitLosses(
+        usesKeyEntries ? await findLostRecords(search, losses) : losses,
+        sole,
+      );
       [files, lostKeys] = [filesOf(losses), split.lostKeys];
       const unrefillable = new Set(filesOf(lostKeys));
-      const keepsIndex = !losses.some(losesIndexEntries);
+      const keepsIndex = sole.isIndexComplete && !losses.some(losesKeyEntries);
+      // Each lost record keeps one of its two entries, unless both kinds have losses.
+      const isIndexed = keepsIndex || (sole.isIndexComplete && !losses.some(losesTokenEntries));
       const entries = toDamageEntries(split.refillable)
         .filter(({ file, tokens }) => tokens.length > 0 || !unrefillable.has(file))
-        .map((entry) => ({ ...entry, isIndexed: keepsIndex && sole.isIndexComplete }));
-      const partitions = this.#opened?.options.partitions ?? this.#savedOwners()?.length;
+        .map((entry) => ({ ...entry, isIndexed }));
+      const partitions = this.#opened?.options.partitions ?? this.#savedRing()?.owners.length;
       // A node without a ring has no replicas.
       const added = partitions
         ? coverIncompleteReplicas(entries, this.repair, partitions)
@@ -450,7 +453,8 @@ export class Healer {
       this.#entries = [...kept, ...added];
       // A rebuild of the index cannot pass lost records, so it waits for their release.
       const hasLostKeys = lostKeys.length + this.repair.lostKeys.length > 0;
-      if (!hasLostKeys && losses.some(affectsKeyIndex)) await invalidateKeyIndex(engine);
+      const losesEntries = losses.some((loss) => losesTokenEntries(loss) || losesKeyEntries(loss));
+      if (!hasLostKeys && losesEntries) await invalidateKeyIndex(engine);
       await saveDamageLog(engine, this.#entries);
       return lostKeys;
     });

@@ -1,8 +1,8 @@
 /** Restores the lost keys after the operator has put back an intact copy of the damaged files. */
 import type { BatchOperation, Engine } from "../../../native-free-engine/index.ts";
 import { LostKeysError, type TableRepair } from "../../../native-free-engine/online-repair.ts";
-import { decodeRecordKey, kindData, selfTarget } from "../encoding/keyspace.ts";
-import { readRecord } from "../engine/read-record.ts";
+import { decodeIndexKey, decodeRecordKey, kindIndex } from "../encoding/keyspace.ts";
+import { findAnyRecord } from "../engine/read-record.ts";
 import { scanRangesInBatches } from "../engine/scan-batches.ts";
 import { invalidateKeyIndex } from "../state/key-index.ts";
 
@@ -19,9 +19,7 @@ export async function restoreFromReturnedFiles(
   const checkpoint = await repair.openCheckpoint();
   if (checkpoint === undefined) return false;
   try {
-    const ranges = repair.lostKeys
-      .flatMap((lost) => lost.ranges)
-      .filter(({ gte }) => gte[0] === kindData);
+    const ranges = repair.lostKeys.flatMap((lost) => lost.ranges);
     const scan = ({ gte, lt }: (typeof ranges)[number]) => checkpoint.scan({ gte, lt });
     for await (const pairs of scanRangesInBatches(ranges, scan, recordsPerBatch)) {
       const puts: BatchOperation[] = [];
@@ -37,11 +35,11 @@ export async function restoreFromReturnedFiles(
   return true;
 }
 
-/** A lost record cannot be written, so the checkpoint has its last value. Any other may be newer. */
-async function isLost(engine: Engine, recordKey: Uint8Array): Promise<boolean> {
-  const key = decodeRecordKey(recordKey);
+/** A lost record cannot be written, so the checkpoint has its last entries. Any other may be newer. */
+async function isLost(engine: Engine, engineKey: Uint8Array): Promise<boolean> {
+  const key = engineKey[0] === kindIndex ? decodeIndexKey(engineKey) : decodeRecordKey(engineKey);
   try {
-    if (key !== undefined) await readRecord(engine, key, selfTarget);
+    if (key !== undefined) await findAnyRecord(engine, key);
     return false;
   } catch (error) {
     if (error instanceof LostKeysError) return true;

@@ -2,9 +2,9 @@
  * Decides which keys of a quarantined file must keep failing their reads, because this node has
  * their only copy. The engine lists them in its manifest (manifest/lost-keys.ts).
  *
- * While any data record is listed, every lost record of an undeleted key either has its entry in the key
- * index, or that entry is listed too. Listings therefore fail instead of omitting a lost key, and a key
- * without an index entry is known to be absent (read-record.ts).
+ * The token of every lost record is listed (lost-records.ts). While any is, lost key entries are listed too.
+ * So a listing in either order fails instead of omitting a lost key, and a key of which one entry is known
+ * to be missing is absent (read-record.ts).
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
 import type {
@@ -72,10 +72,12 @@ export function splitLosses(losses: readonly TableLoss[], sole: SoleCopies): Spl
     const ranges = [...data, ...coalesce(index, countMax)];
     return ranges.length === 0 ? [] : [{ file, problem, ranges, filter: loss.ranges[0]!.filter }];
   });
-  // An incomplete index may lack the entry of any lost record.
+  // Until the index is complete, a lost record may lack its other entry.
   if (firstWithData !== undefined && !sole.isIndexComplete) {
     const { file, problem } = firstWithData;
-    lostKeys.push({ file, problem, ranges: [indexRange], filter: undefined });
+    const losesKeyEntries = losses.some(({ ranges }) => intersect(ranges, [indexRange]).length > 0);
+    const ranges = losesKeyEntries ? [...sole.ranges, indexRange] : [indexRange];
+    lostKeys.push({ file, problem, ranges, filter: undefined });
   }
   const others = complement(keepsIndex ? [...sole.ranges, indexRange] : sole.ranges);
   const refillable = losses.map((loss) => ({ ...loss, ranges: intersect(loss.ranges, others) }));
@@ -94,7 +96,7 @@ function coalesce(ranges: readonly HalfOpenRange[], countMax: number): HalfOpenR
   return joined;
 }
 
-function intersect<Range extends HalfOpenRange>(
+export function intersect<Range extends HalfOpenRange>(
   ranges: readonly Range[],
   bounds: readonly HalfOpenRange[],
 ): Range[] {
@@ -108,7 +110,7 @@ function intersect<Range extends HalfOpenRange>(
 }
 
 /** Returns the data, hint and index keys outside `ranges`, which must be disjoint and ascending. */
-function complement(ranges: readonly HalfOpenRange[]): HalfOpenRange[] {
+export function complement(ranges: readonly HalfOpenRange[]): HalfOpenRange[] {
   const starts = [dataRange.gte, ...ranges.map(({ lt }) => lt)];
   return starts.map((gte, i) => ({ gte, lt: ranges[i]?.gte ?? indexRange.lt }));
 }

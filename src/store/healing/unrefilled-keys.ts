@@ -9,10 +9,9 @@
  * - The operator accepts the loss.
  *
  * Until then, a read that finds no record in a logged token range fails with CORRUPTION, unless the
- * key index shows that the key was deleted or never existed.
+ * key has neither a key entry nor a header, which shows that it was deleted or never existed.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
-import { getDirect } from "../../../native-free-engine/online-repair.ts";
 import { ClusterError } from "../../errors.ts";
 import { type RefillState, replicatedDamageRemedy } from "../../model/base/damage.ts";
 import { groupBy } from "../../model/base/group-by.ts";
@@ -26,6 +25,8 @@ import {
   rangeOfKind,
   selfTarget,
 } from "../encoding/keyspace.ts";
+import { holdsHeader } from "../encoding/record.ts";
+import { findRecord } from "../engine/read-record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { UnrefilledKeysView } from "../store-context.ts";
 import { affectedPartitions, type DamageEntry } from "./damage-log.ts";
@@ -71,11 +72,15 @@ export class UnrefilledKeys implements UnrefilledKeysView {
     if (entries.length === 0) return undefined;
     const unindexed = entries.find(({ isIndexed }) => !isIndexed);
     if (unindexed !== undefined) throw lostKeysError(unindexed);
-    const check = (indexEntry: Uint8Array | undefined): undefined => {
-      if (indexEntry !== undefined) throw lostKeysError(entries[0]!);
-    };
-    const indexEntry = getDirect(this.#deps.engine, encodeIndexKey(key));
-    return indexEntry instanceof Promise ? indexEntry.then(check) : check(indexEntry);
+    return this.#checkHasNoEntry(key, entries[0]!);
+  }
+
+  /** The token entry is read first, because a rebuild of the index replaces the header by a key entry. */
+  async #checkHasNoEntry(key: Key, damage: DamageEntry): Promise<undefined> {
+    const { engine } = this.#deps;
+    const hasHeader = holdsHeader(await engine.get(encodeRecordKey(key, selfTarget)));
+    if (hasHeader || (await engine.has(encodeIndexKey(key)))) throw lostKeysError(damage);
+    return undefined;
   }
 
   checkListing(partition: Partition, source: "records" | "index"): void {
@@ -104,7 +109,7 @@ export class UnrefilledKeys implements UnrefilledKeysView {
         const key = decodeIndexKey(indexKey);
         const partition = partitionOf(key, partitions);
         if (!refilled.has(partition) || this.#entriesOf(key).length === 0) continue;
-        const hasRecord = await engine.has(encodeRecordKey(key, selfTarget).slice());
+        const hasRecord = (await findRecord(engine, key)) !== undefined;
         // Tombstone GC may have deleted the record and its index entry since the scan began.
         if (!hasRecord && (await engine.has(indexKey))) refilled.delete(partition);
       }

@@ -20,9 +20,8 @@ import {
   type Versions,
   withoutBallots,
 } from "../../model/versions/versions.ts";
-import { decodeRecordKey } from "../encoding/keyspace.ts";
 import type { StoreContext } from "../store-context.ts";
-import { recordKeysOf } from "./find-value.ts";
+import { recordsOf } from "./find-value.ts";
 
 /** A key with the values that a read of the ordinary bucket would have returned. */
 export interface DiscardedEntry {
@@ -83,14 +82,9 @@ export class DiscardedRecords {
   }
 
   async #search(work: StoreWorkOf<"find-discarded">, collection: Collection): Promise<void> {
-    const { engine, decode } = this.#context;
     for (const place of ["hints", "data"] as const) {
-      for await (const engineKey of recordKeysOf(this.#context, { ...work, place })) {
-        const record = await engine.get(engineKey);
-        if (record === undefined) continue;
-        const versions = decode(record);
-        if (versions.siblings.some(isOrdinaryValue))
-          this.#add(decodeRecordKey(engineKey)!, versions);
+      for await (const { key, versions } of recordsOf(this.#context, { ...work, place })) {
+        if (versions.siblings.some(isOrdinaryValue)) this.#add(key, versions);
         if (!collection.isComplete) return;
       }
     }

@@ -12,18 +12,15 @@
 
 import { compare, successorKey } from "../../../native-free-engine/base/bytes.ts";
 import type { Pair, Scan } from "../../../native-free-engine/index.ts";
+import { omitBlobValues } from "../../../native-free-engine/online-repair.ts";
 import { hasOnlyExpiredValues, isWorthSkipping } from "../../core/pages/expired-runs.ts";
 import type { Millis } from "../../model/base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../../model/base/key.ts";
 import { stampOf } from "../../model/versions/ballots.ts";
 import { type Entry, isSameDot, type Versions } from "../../model/versions/versions.ts";
-import {
-  type EngineKeyRange,
-  encodeIndexKey,
-  encodeRecordKey,
-  indexPrefixOf,
-  selfTarget,
-} from "../encoding/keyspace.ts";
+import { type EngineKeyRange, encodeIndexKey, indexPrefixOf } from "../encoding/keyspace.ts";
+import { holdsRecord } from "../encoding/record.ts";
+import { findMetadata } from "../engine/read-record.ts";
 import type { StoreContext } from "../store-context.ts";
 import type { LiveKeysDeps } from "./live-keys.ts";
 
@@ -165,14 +162,14 @@ export class ExpiredRanges {
     isCommitted: (key: Key, versions: Versions) => boolean,
     isCurrent: boolean,
   ): Promise<ExpiredRange[]> {
-    const { engine, decode, index } = this.#deps;
+    const { engine, decodeMetadata } = this.#deps;
     const { bucket } = run[0]!.key;
     const prefix = indexPrefixOf(bucket);
     const ends = [run[0]!, run.at(-1)!].map(({ key }) => encodeIndexKey(key).slice());
     const [first, last] = ends.sort(compare) as [Uint8Array, Uint8Array];
     const before = { gte: prefix, lt: first, reverse: true, values: false, limit: 1 };
     const [previous] = await engine.scan(before).toArray();
-    const scan = engine.scan({ gte: first, lte: last, limit: run.length });
+    const scan = omitBlobValues(engine.scan({ gte: first, lte: last, limit: run.length }));
     const pairs = await scan.nextMany(run.length).finally(() => scan.close());
     const ranges: ExpiredRange[] = [];
     let gte = previous === undefined ? prefix : successorKey(previous[0]);
@@ -182,11 +179,9 @@ export class ExpiredRanges {
       return [{ gte, lt: successorKey(last), expiredAt }];
     }
     for (const [indexKey, entry] of pairs) {
-      const content = index.contentOf(entry);
       const key = keyOf(bucket, indexKey.subarray(prefix.length));
-      const record =
-        content.length > 0 ? content : await engine.get(encodeRecordKey(key, selfTarget));
-      const versions = record && decode(record);
+      const record = holdsRecord(entry) ? entry : await findMetadata(engine, key, entry);
+      const versions = record && decodeMetadata(record);
       const lt = successorKey(indexKey);
       if (versions && hasOnlyExpiredValues(versions, time) && isCommitted(key, versions)) {
         const range = { gte, lt, expiredAt: lastExpiryOf(versions) };

@@ -1,21 +1,23 @@
 /** Finds out whether a bucket has an unexpired value, before it becomes consistent. */
-import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import type { StoreWorkOf } from "../../core/events.ts";
-import { keyOf, partitionOf } from "../../model/base/key.ts";
+import { partitionOf } from "../../model/base/key.ts";
+import { keyRangeOf } from "../../model/base/key-range.ts";
 import { withoutLock } from "../../model/versions/locks.ts";
 import { holdsValue } from "../../model/versions/sibling.ts";
 import { timedValuesOf } from "../../model/versions/ttl-records.ts";
-import { isExpired } from "../../model/versions/versions.ts";
+import { type Entry, isExpired } from "../../model/versions/versions.ts";
 import {
+  decodeIndexKey,
   decodeRecordKey,
-  encodeRecordKey,
-  indexPrefixOf,
+  type EngineKeyRange,
   kindData,
   kindHint,
+  kindIndex,
+  rangeOfIndex,
   rangeOfKind,
-  selfTarget,
 } from "../encoding/keyspace.ts";
-import { scanBatches } from "../engine/scan-batches.ts";
+import { findAnyRecord } from "../engine/read-record.ts";
+import { scanRangesInBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
 
 type Query = StoreWorkOf<"find-value">;
@@ -23,34 +25,34 @@ type Query = StoreWorkOf<"find-value">;
 const keysPerBatch = 256;
 
 export async function hasValue(context: StoreContext, query: Query): Promise<boolean> {
-  const { engine, decode } = context;
-  for await (const engineKey of recordKeysOf(context, query)) {
-    const record = await engine.get(engineKey);
-    const siblings = record ? timedValuesOf(withoutLock(decode(record)).siblings) : [];
+  for await (const { versions } of recordsOf(context, query)) {
+    const siblings = timedValuesOf(withoutLock(versions).siblings);
     if (siblings.some((one) => holdsValue(one) && !isExpired(one, query.now))) return true;
   }
   return false;
 }
 
-/** Scans all hints, or the bucket's index entries. While the index is being built, scans all keys. */
-export async function* recordKeysOf(
-  { engine, index, partitions }: StoreContext,
+/**
+ * Scans all hints, or the bucket's key entries. While the index is not complete, also scans all token entries,
+ * and so may yield a record twice.
+ */
+export async function* recordsOf(
+  { engine, index, partitions, decode }: StoreContext,
   query: Pick<Query, "bucket" | "place" | "partitions">,
-): AsyncGenerator<Uint8Array> {
+): AsyncGenerator<Entry> {
   const { bucket, place } = query;
   const held = new Set(query.partitions);
-  const prefix = indexPrefixOf(bucket);
-  const usesIndex = place === "data" && index.state === "complete";
-  const range = usesIndex
-    ? { gte: prefix, lt: prefixEnd(prefix) }
-    : rangeOfKind(place === "data" ? kindData : kindHint);
-  for await (const pairs of scanBatches(engine.scan({ ...range, values: false }), keysPerBatch)) {
+  const ranges = [place === "data" ? rangeOfIndex(bucket, keyRangeOf({})) : rangeOfKind(kindHint)];
+  if (place === "data" && index.state !== "complete") ranges.push(rangeOfKind(kindData));
+  const open = (range: EngineKeyRange) => engine.scan({ ...range, values: false });
+  for await (const pairs of scanRangesInBatches(ranges, open, keysPerBatch)) {
     for (const [bytes] of pairs) {
-      const key = usesIndex ? keyOf(bucket, bytes.subarray(prefix.length)) : decodeRecordKey(bytes);
+      const key = bytes[0] === kindIndex ? decodeIndexKey(bytes) : decodeRecordKey(bytes);
       if (key?.bucket !== bucket) continue;
       // A former owner's copy may have values that were deleted since.
       if (place === "data" && !held.has(partitionOf(key, partitions))) continue;
-      yield usesIndex ? encodeRecordKey(key, selfTarget).slice() : bytes;
+      const record = await (place === "data" ? findAnyRecord(engine, key) : engine.get(bytes));
+      if (record !== undefined) yield { key, versions: decode(record) };
     }
   }
 }

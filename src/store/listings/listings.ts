@@ -1,17 +1,15 @@
 /**
- * Reads the pages of listings. Both kinds scan engine keys, and then read only the records that the
- * page returns. A listing of keys reads a large record's header from the key index instead.
- * Any listing in key order reads a small row from its copy in the key index (state/row-copies.ts).
+ * Reads the pages of listings. A listing in key order scans the key entries, which hold most records. One in
+ * token order scans the token entries, which hold their headers. Neither scan reads blob files: a page reads a
+ * large record only if it returns its values.
  */
 
 import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
-import { getDirect } from "../../../native-free-engine/online-repair.ts";
+import { omitBlobValues } from "../../../native-free-engine/online-repair.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
-import { ClusterError } from "../../errors.ts";
 import type { Partition } from "../../model/base/ids.ts";
 import { hasOwnToken, type Key, keyOf, LazyKey, partitionOf } from "../../model/base/key.ts";
 import { pageKeysMax } from "../../model/base/limits.ts";
-import { isRowBucket } from "../../model/base/rows.ts";
 import { matchesFilter, type ScanFilter } from "../../model/base/scan-filter.ts";
 import { applyWatermark, type GcWatermark } from "../../model/versions/gc-watermark.ts";
 import { withoutTtlRecords } from "../../model/versions/ttl-records.ts";
@@ -25,9 +23,9 @@ import {
   rangeOfPartition,
   selfTarget,
 } from "../encoding/keyspace.ts";
-import { withoutValues } from "../encoding/record.ts";
+import { holdsHeader, holdsOldHeader, holdsRecord, withoutValues } from "../encoding/record.ts";
+import { findAnyRecord, findMetadata, findRecord, type Read } from "../engine/read-record.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
-import { isCopy } from "../state/row-copies.ts";
 import type { StoreContext } from "../store-context.ts";
 import type { IndexScan } from "./expired-ranges.ts";
 import { decodeKeyOrThrow } from "./pages.ts";
@@ -47,8 +45,8 @@ interface Listing {
   readonly scan: Scan;
   /** Is read in place of `scan`, and may omit some of its entries. */
   readonly filteredScan?: IndexScan | undefined;
-  /** Returns the key's record, or for `keysOnly` its header. Returns no bytes if the record must be read. */
-  readFromIndex(key: Key, scannedValue: Uint8Array): Uint8Array | Promise<Uint8Array>;
+  /** Returns the key's record, or for `keysOnly` perhaps its header. `entry` is empty if it is in a blob file. */
+  read(key: Key, entry: Uint8Array): Read<Uint8Array>;
   keyOf(engineKey: Uint8Array): Key;
   /** Returns undefined for a key that the page omits. */
   wantedPartitionOf(key: Key): Partition | undefined;
@@ -69,16 +67,6 @@ interface ListedPage {
 const examinedKeysMax = 16_384;
 const readBytesMax = 16 << 20;
 const keysPerReadMax = 64;
-const noBytes = new Uint8Array(0);
-
-export function checkIndexComplete(context: StoreContext): void {
-  const { state, lostKeysError } = context.index;
-  if (lostKeysError !== undefined) throw lostKeysError;
-  if (state !== "complete") {
-    const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
-    throw new ClusterError(code, `the node is ${state} its key index`);
-  }
-}
 
 /** Reads one page of a key range from the key index. `filter` may omit entries from the scan of the index. */
 export async function readRangePage(
@@ -87,7 +75,7 @@ export async function readRangePage(
   past?: PastState,
   filter?: (scan: Scan, bounds: EngineKeyRange) => IndexScan,
 ): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
-  if (past === undefined) checkIndexComplete(context);
+  if (past === undefined) context.index.checkComplete();
   if (work.keys !== undefined) return lookUpKeys(context, work, past);
   const { query, partitions, bytes, hasLazyKeys } = work;
   const { bucket, range, reverse, keysOnly, limit } = query;
@@ -96,24 +84,17 @@ export async function readRangePage(
   const isWanted = memberTestOf(partitions, context.partitions);
   for (const partition of context.unrefilledKeys?.withoutSource ?? [])
     if (isWanted(partition)) context.unrefilledKeys?.checkListing(partition, "index");
-  const hasCopies = isRowBucket(bucket);
-  const scan = context.engine.scan({
-    gte,
-    lt,
-    reverse,
-    values: keysOnly || hasCopies,
-    snapshot: past?.snapshot,
-  });
+  const [{ engine }, snapshot] = [context, past?.snapshot];
+  const scan = omitBlobValues(engine.scan({ gte, lt, reverse, snapshot }));
   const page = await readPage(context, {
     past,
     scan,
     filteredScan: filter?.(scan, { gte, lt }),
-    readFromIndex: (key, entry) => {
-      if (hasCopies && isCopy(entry)) return context.index.contentOf(entry);
-      if (!keysOnly || entry.length === 0) return noBytes;
-      // A quarantine of a blob file can remove a record and leave its header.
-      const recordKey = encodeRecordKey(key, selfTarget);
-      return context.engine.has(recordKey).then((has) => (has ? entry : noBytes));
+    read: (key, entry) => {
+      if (holdsRecord(entry)) return entry;
+      return keysOnly
+        ? findMetadata(engine, key, entry, snapshot)
+        : findRecord(engine, key, snapshot);
     },
     keyOf: (engineKey) => {
       const keyBytes = engineKey.subarray(prefix.length);
@@ -156,7 +137,7 @@ async function lookUpKeys(
     if (!isWanted.has(partition)) continue;
     if (readBytes >= bytes)
       return { kind: "entries", round: 0, entries, isEnd: false, scannedTo: entries.at(-1)!.key };
-    const record = await engine.get(encodeRecordKey(key, selfTarget), { snapshot: past?.snapshot });
+    const record = await findRecord(engine, key, past?.snapshot);
     if (record === undefined && unrefilledKeys?.lacksSource(partition))
       await unrefilledKeys.checkMiss(key);
     const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, clock.now());
@@ -177,15 +158,17 @@ export async function readFilteredPage(
   const { gte, lt } = rangeOfPartition(partition, context.partitions);
   const start = after === undefined ? { gte } : { gt: encodeRecordKey(after, selfTarget).slice() };
   const { round } = context.watermarks.get(partition);
+  const { engine, index } = context;
+  index.checkTokenEntries();
   const page = await readPage(context, {
-    scan: context.engine.scan({ ...start, lt, values: false }),
-    readFromIndex: (key) => {
-      const { engine, index } = context;
-      if (!filter.keysOnly || index.state !== "complete" || !hasOwnToken(key)) return noBytes;
-      const entry = getDirect(engine, encodeIndexKey(key));
-      return entry instanceof Promise
-        ? entry.then((bytes) => index.contentOf(bytes ?? noBytes))
-        : index.contentOf(entry ?? noBytes);
+    scan: omitBlobValues(engine.scan({ ...start, lt })),
+    read: (key, entry) => {
+      if (entry.length > 0 && (filter.keysOnly || !holdsHeader(entry))) return entry;
+      const mayHaveOldHeader = filter.keysOnly && index.state === "complete" && hasOwnToken(key);
+      if (!mayHaveOldHeader) return findAnyRecord(engine, key);
+      return engine
+        .get(encodeIndexKey(key))
+        .then((found) => (found && holdsOldHeader(found) ? found : findRecord(engine, key)));
     },
     keyOf: decodeKeyOrThrow,
     wantedPartitionOf: (key) => (matchesFilter(key, filter) ? partition : undefined),
@@ -197,12 +180,12 @@ export async function readFilteredPage(
 }
 
 async function readPage(
-  { engine, decode, watermarks, clock, unrefilledKeys }: StoreContext,
+  { decode, decodeMetadata, watermarks, clock, unrefilledKeys }: StoreContext,
   {
     past,
     scan,
     filteredScan = scan,
-    readFromIndex,
+    read,
     keyOf,
     wantedPartitionOf,
     keysOnly,
@@ -212,8 +195,7 @@ async function readPage(
 ): Promise<ListedPage> {
   const entries: Entry[] = [];
   const now = clock.now();
-  const read = (engineKey: Uint8Array): ReturnType<typeof getDirect> =>
-    past ? engine.get(engineKey, { snapshot: past.snapshot }) : getDirect(engine, engineKey);
+  const decodeEntry = keysOnly ? decodeMetadata : decode;
   let [liveKeys, examinedKeys, sentBytes, readBytes] = [0, 0, 0, 0];
   let scannedTo: Key | undefined;
   /** The keys that were read, and the keys that the page omits without reading them. */
@@ -246,16 +228,14 @@ async function readPage(
         readKeys += 1;
         // Records are read one at a time, because any of them may fill the page. An `await` for each
         // would add a quarter to the CPU time of small ones.
-        let indexed = readFromIndex(key, pairs[at]![1]);
-        if (indexed instanceof Promise) indexed = await indexed;
-        let record = indexed.length > 0 ? indexed : read(encodeRecordKey(key, selfTarget));
+        let record = read(key, pairs[at]![1]);
         if (record instanceof Promise) record = await record;
         if (record === undefined) {
           if (unrefilledKeys?.lacksSource(partition)) await unrefilledKeys.checkMiss(key);
           continue;
         }
         const watermark = past?.watermarks[partition] ?? watermarks.effectiveAt(partition, now);
-        const versions = applyWatermark(decode(record, past?.horizons), watermark);
+        const versions = applyWatermark(decodeEntry(record, past?.horizons), watermark);
         // Tombstones are sent too, because another replica may still have the deleted value.
         if (isEmpty(versions)) continue;
         entries.push({ key, versions: keysOnly ? withoutValues(versions) : versions });

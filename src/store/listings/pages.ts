@@ -1,7 +1,7 @@
 /** The store's range reads. They select records by partition, hint target, Merkle leaf or token. */
 
 import { compare, successorKey } from "../../../native-free-engine/base/bytes.ts";
-import type { Pair, ScanOptions } from "../../../native-free-engine/index.ts";
+import type { ScanOptions } from "../../../native-free-engine/index.ts";
 import { DigestPage, isBefore } from "../../core/anti-entropy/digest-page.ts";
 import type { MerkleTree } from "../../core/anti-entropy/merkle.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
@@ -10,7 +10,7 @@ import { type Hash, zeroHash } from "../../model/base/ids.ts";
 import { type Key, partitionOf } from "../../model/base/key.ts";
 import { digestOf } from "../../model/versions/digest.ts";
 import { applyWatermark } from "../../model/versions/gc-watermark.ts";
-import { type Entry, isEmpty } from "../../model/versions/versions.ts";
+import { type Entry, isEmpty, type Versions } from "../../model/versions/versions.ts";
 import {
   decodeRecordKey,
   type EngineKeyRange,
@@ -21,6 +21,8 @@ import {
   rangeOfTokens,
   selfTarget,
 } from "../encoding/keyspace.ts";
+import { holdsHeader } from "../encoding/record.ts";
+import { findRecord } from "../engine/read-record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
 
@@ -44,7 +46,7 @@ class Page {
     return this.bytesLeft <= 0 || this.entriesLeft <= 0;
   }
 
-  add(entry: Entry, [engineKey, record]: Pair): void {
+  add(entry: Entry, engineKey: Uint8Array, record: Uint8Array): void {
     this.firstEngineKey ??= engineKey;
     this.entries.push(entry);
     this.bytesLeft -= engineKey.length + record.length;
@@ -61,6 +63,7 @@ export class PageReader {
 
   async readPartitionPage(work: StoreWorkOf<"list">): Promise<StoreOutcome> {
     const { partition, after, limit, bytes, isAwaited } = work;
+    this.#context.index.checkTokenEntries();
     const { gte, lt } = rangeOfPartition(partition, this.#context.partitions);
     const range =
       after === undefined ? { gte, lt } : { gt: encodeRecordKey(after, selfTarget).slice(), lt };
@@ -74,6 +77,7 @@ export class PageReader {
   }
 
   async readByToken({ partition, tokens, bytes }: StoreWorkOf<"by-token">): Promise<StoreOutcome> {
+    this.#context.index.checkTokenEntries();
     const { round } = this.#context.watermarks.get(partition);
     const page = new Page(bytes);
     const ranges = tokens
@@ -84,14 +88,16 @@ export class PageReader {
   }
 
   async readLeafDigests(work: StoreWorkOf<"leaf">): Promise<StoreOutcome> {
-    const { engine, trees } = this.#context;
+    const { engine, trees, index, decodeMetadata } = this.#context;
+    index.checkTokenEntries();
     const tree = trees.treeOf(work.partition);
     if (tree === undefined) return { kind: "leaf", digests: [] };
     const page = new DigestPage(work.page);
     await this.#readRanges(rangesOfLeaves(tree, work.leaves, work.page?.from), async (range) => {
       for await (const pairs of scanBatches(engine.scan(range), scanBatchMax)) {
-        for (const pair of pairs) {
-          const { key, versions } = this.#decodeEntry(pair);
+        for (const [engineKey, entry] of pairs) {
+          const key = decodeKeyOrThrow(engineKey);
+          const versions = this.#applyWatermark(key, decodeMetadata(entry));
           if (!isEmpty(versions) && !page.add(key, digestOf(versions))) return false;
         }
       }
@@ -145,19 +151,24 @@ export class PageReader {
 
   /** Adds the entries of the range to the page. Returns true if none is left over. */
   async #fill(page: Page, range: ScanRange): Promise<boolean> {
-    const { engine } = this.#context;
+    const { engine, decode } = this.#context;
     const scan = engine.scan(range);
     let last: Uint8Array | undefined;
     try {
       while (!page.isFull) {
         const pairs = await scan.nextMany(Math.min(scanBatchMax, page.entriesLeft), page.bytesLeft);
         if (pairs.length === 0) return true;
-        for (const pair of pairs) {
-          const entry = this.#decodeEntry(pair);
-          // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
-          if (isEmpty(entry.versions)) continue;
+        for (const [engineKey, entry] of pairs) {
           if (page.isFull) return false;
-          page.add(entry, pair);
+          const key = decodeKeyOrThrow(engineKey);
+          let record = holdsHeader(entry) ? findRecord(engine, key) : entry;
+          if (record instanceof Promise) record = await record;
+          // A write has removed the record since the scan began.
+          if (record === undefined) continue;
+          const stored = decode(record);
+          const versions = engineKey[0] === kindData ? this.#applyWatermark(key, stored) : stored;
+          // An entry is empty if it is a tombstone that GC is about to remove. Skip such entries.
+          if (!isEmpty(versions)) page.add({ key, versions }, engineKey, record);
         }
         last = pairs.at(-1)![0];
       }
@@ -170,13 +181,12 @@ export class PageReader {
     return (await rest.nextMany(1).finally(() => rest.close())).length === 0;
   }
 
-  #decodeEntry([engineKey, record]: Pair): Entry {
-    const { decode, watermarks, partitions, clock } = this.#context;
-    const key = decodeKeyOrThrow(engineKey);
-    const versions = decode(record);
-    if (engineKey[0] !== kindData) return { key, versions };
-    const watermark = watermarks.effectiveAt(partitionOf(key, partitions), clock.now());
-    return { key, versions: applyWatermark(versions, watermark) };
+  #applyWatermark(key: Key, versions: Versions): Versions {
+    const { watermarks, partitions, clock } = this.#context;
+    return applyWatermark(
+      versions,
+      watermarks.effectiveAt(partitionOf(key, partitions), clock.now()),
+    );
   }
 }
 

@@ -3,7 +3,7 @@ import { measureUsableSpace } from "../../../native-free-engine/online-repair.ts
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import { ClusterError } from "../../errors.ts";
 import type { StoreContext } from "../store-context.ts";
-import { checkIndexComplete, type PastState, readRangePage } from "./listings.ts";
+import { type PastState, readRangePage } from "./listings.ts";
 
 interface StoreSnapshot extends PastState {
   /** The most usable disk space that a check has found. */
@@ -20,7 +20,7 @@ export class StoreSnapshots {
 
   open(handle: number): StoreOutcome {
     const { engine, partitions, clock } = this.#context;
-    checkIndexComplete(this.#context);
+    this.#context.index.checkComplete();
     const watermarks = Array.from({ length: partitions }, (_, partition) =>
       this.#context.watermarks.effectiveAt(partition, clock.now()),
     );

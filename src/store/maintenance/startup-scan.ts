@@ -2,12 +2,16 @@
  * Reads the whole store in the background after opening, to build the hint counts, Merkle trees and
  * GC statistics. It reads a snapshot taken before the first write, so no write counts twice. The
  * scan reports corruption and continues. A store that loads a summary (summary.ts) needs no scan.
+ *
+ * The scan reads the token entries, and so no values. During a rebuild of the key index, a header may be
+ * missing, out of date or without its record. The scan then counts the records of the key entries instead.
  */
 
-import { isTransientError } from "../../../native-free-engine/errors.ts";
+import { isFileDamage, isTransientError } from "../../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../../native-free-engine/index.ts";
 import { LostKeysError } from "../../../native-free-engine/online-repair.ts";
 import type { Partition } from "../../model/base/ids.ts";
+import { hasOwnToken, type Key, partitionOf } from "../../model/base/key.ts";
 import { digestOf } from "../../model/versions/digest.ts";
 import {
   applyWatermark,
@@ -16,12 +20,16 @@ import {
 } from "../../model/versions/gc-watermark.ts";
 import {
   decodeHintTarget,
+  decodeIndexKey,
   decodeRecordKey,
   type EngineKeyRange,
+  encodeIndexKey,
   kindHint,
+  kindIndex,
   rangeOfKind,
   rangeOfPartition,
 } from "../encoding/keyspace.ts";
+import { holdsHeader, holdsRecord } from "../encoding/record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
 
@@ -51,6 +59,8 @@ export class StartupScan {
   readonly #remaining: Set<Partition>;
   /** The swept watermarks at the time of the snapshot, by partition. */
   readonly #swept: readonly GcWatermark[];
+  /** False if the snapshot precedes the end of a rebuild of the key index. */
+  readonly #trustsHeaders: boolean;
   readonly #urgent = new Set<Partition>();
   /** The time at which the reads so far are within the rate limit. */
   #nextReadAt = 0;
@@ -67,6 +77,7 @@ export class StartupScan {
   constructor(deps: StartupScanDeps) {
     this.#deps = deps;
     this.#snapshot = deps.engine.snapshot();
+    this.#trustsHeaders = deps.index.state !== "rebuilding";
     this.#remaining = new Set(Array.from({ length: deps.partitions }, (_, partition) => partition));
     this.#swept = [...this.#remaining].map((partition) => deps.swept.get(partition));
     for (const partition of this.#remaining) deps.gcStats.buckets.beginScan(partition);
@@ -111,6 +122,7 @@ export class StartupScan {
 
   async #buildTrees(): Promise<void> {
     const { trees, gcStats, onScanned } = this.#deps;
+    if (!this.#trustsHeaders) await this.#countKeyEntries();
     while (!this.#isStopped) {
       const queue = this.#urgent.size > 0 ? this.#urgent : this.#remaining;
       const [partition] = queue;
@@ -127,43 +139,75 @@ export class StartupScan {
     await this.#snapshot.close();
   }
 
-  async #buildTree(partition: Partition): Promise<void> {
-    const { partitions, trees, gcStats, locks, watermarks, decode, onDamage } = this.#deps;
-    const reportDamage = (error: unknown): void => {
-      if (isEngineError(error, "CLOSED")) return;
-      trees.markDamaged(partition);
-      // No replica has lost keys, so a rebuild could only make the intact ones unavailable.
-      if (!(error instanceof LostKeysError)) onDamage(partition, error);
-    };
+  /** Also waits for the rebuild, because anti-entropy and GC read the token entries once a tree is complete. */
+  async #countKeyEntries(): Promise<void> {
+    const { partitions, trees, index, onDamage } = this.#deps;
     try {
-      await this.#scanRange(rangeOfPartition(partition, partitions), ([engineKey, record]) => {
-        const key = decodeRecordKey(engineKey);
-        try {
-          const versions = withoutMetadata(decode(record), this.#swept[partition]!);
-          if (key === undefined) return;
-          trees.replaceDigest(key, undefined, digestOf(versions));
-          gcStats.recordChange(key, undefined, versions);
-          locks.recordScanned(key, versions);
-          if (applyWatermark(versions, watermarks.get(partition)) !== versions)
-            gcStats.setNeedsSweep(partition, true);
-        } catch (error) {
-          reportDamage(error);
-        }
+      await this.#scanRange(rangeOfKind(kindIndex), ([indexKey, entry]) => {
+        if (holdsRecord(entry)) this.#count(decodeIndexKey(indexKey), entry);
       });
+      await index.waitForTokenEntries();
     } catch (error) {
-      reportDamage(error);
+      for (let partition = 0; partition < partitions; partition++) trees.markDamaged(partition);
+      if (isFileDamage(error) && !(error instanceof LostKeysError)) onDamage(undefined, error);
     }
   }
 
-  async #scanRange(range: EngineKeyRange, onPair: (pair: Pair) => void): Promise<void> {
+  async #buildTree(partition: Partition): Promise<void> {
+    const { engine, partitions } = this.#deps;
+    const snapshot = this.#snapshot;
+    try {
+      await this.#scanRange(rangeOfPartition(partition, partitions), ([engineKey, entry]) => {
+        const key = decodeRecordKey(engineKey);
+        if (key === undefined) return undefined;
+        if (this.#trustsHeaders || !hasOwnToken(key)) return this.#count(key, entry);
+        if (holdsHeader(entry)) return undefined;
+        return engine.get(encodeIndexKey(key), { snapshot }).then((keyEntry) => {
+          if (!holdsRecord(keyEntry)) this.#count(key, entry);
+        });
+      });
+    } catch (error) {
+      this.#reportDamage(partition, error);
+    }
+  }
+
+  #count(key: Key, entry: Uint8Array): undefined {
+    const { partitions, trees, gcStats, locks, watermarks, decodeMetadata } = this.#deps;
+    const partition = partitionOf(key, partitions);
+    try {
+      const versions = withoutMetadata(decodeMetadata(entry), this.#swept[partition]!);
+      trees.replaceDigest(key, undefined, digestOf(versions));
+      gcStats.recordChange(key, undefined, versions);
+      locks.recordScanned(key, versions);
+      if (applyWatermark(versions, watermarks.get(partition)) !== versions)
+        gcStats.setNeedsSweep(partition, true);
+    } catch (error) {
+      this.#reportDamage(partition, error);
+    }
+  }
+
+  #reportDamage(partition: Partition, error: unknown): void {
+    if (isEngineError(error, "CLOSED")) return;
+    this.#deps.trees.markDamaged(partition);
+    // No replica has lost keys, so a rebuild could only make the intact ones unavailable.
+    if (!(error instanceof LostKeysError)) this.#deps.onDamage(partition, error);
+  }
+
+  async #scanRange(
+    range: EngineKeyRange,
+    onPair: (pair: Pair) => Promise<void> | undefined,
+  ): Promise<void> {
     let last: Uint8Array | undefined;
     while (!this.#isStopped) {
       const rest = last === undefined ? range : { gt: last, lt: range.lt };
       try {
         const scan = this.#deps.engine.scan({ ...rest, snapshot: this.#snapshot });
         for await (const pairs of scanBatches(scan, scanBatchSize)) {
-          for (const pair of pairs) onPair(pair);
-          last = pairs.at(-1)?.[0] ?? last;
+          for (const pair of pairs) {
+            const read = onPair(pair);
+            if (read !== undefined) await read;
+            last = pair[0];
+          }
           await this.#throttle(pairs);
           if (this.#isStopped) break;
         }

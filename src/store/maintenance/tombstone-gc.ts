@@ -40,8 +40,6 @@ export interface StoreGcDeps extends StoreContext {
   readonly records: RecordStore;
   /** Resolves when the startup scan has counted the stored hints. */
   readonly hintsCounted: Promise<void>;
-  /** Resolves when the key index has loaded its state. If that fails, the store closes without a sweep. */
-  readonly indexStarted: Promise<void>;
   isClosed(): boolean;
   /** Called when a tombstone removal pass fails. The next pass handles the remaining keys. */
   onFailure(error: unknown): void;
@@ -55,11 +53,12 @@ export class StoreGc {
   readonly #deps: StoreGcDeps;
   /** These two queues limit disk load: each runs its tasks one at a time. */
   #installQueue: Promise<void> = Promise.resolve();
+  /** Starts with a rebuild of the key index, because a sweep reads the token entries. */
   #sweepQueue: Promise<void>;
 
   constructor(deps: StoreGcDeps) {
     this.#deps = deps;
-    this.#sweepQueue = deps.indexStarted;
+    this.#sweepQueue = deps.index.state === "rebuilding" ? deps.index.built() : Promise.resolve();
   }
 
   /** Restarts a sweep that a stop or a crash interrupted. Call once the statistics are complete. */
@@ -238,6 +237,7 @@ export class StoreGc {
    */
   async #dropUntrustedValues(partition: Partition, watermark: GcWatermark): Promise<void> {
     const { partitions, watermarks, dotAllocator, pruner, writes } = this.#deps;
+    await this.#deps.index.waitForTokenEntries();
     // Sync pending writes so that the scan sees them. Promising round 0 has no other effect.
     await watermarks.promiseRound(partition, 0);
     const drop = (versions: Versions): Versions => dropBelowWatermark(versions, watermark);
@@ -326,12 +326,12 @@ export class StoreGc {
     }
   }
 
-  /** Yields the records in the ranges in batches, as the trees and statistics count them. */
+  /** Yields the records in the ranges in batches, as the trees and statistics count them. Values may be zeros. */
   async *#readRecords(
     ranges: readonly EngineKeyRange[],
     snapshot?: Snapshot,
   ): AsyncGenerator<readonly Entry[]> {
-    const { engine, decode, swept, isClosed } = this.#deps;
+    const { engine, decodeMetadata, swept, isClosed } = this.#deps;
     const open = (range: EngineKeyRange): Scan =>
       engine.scan(snapshot === undefined ? range : { ...range, snapshot });
     for await (const pairs of scanRangesInBatches(ranges, open, sweepBatchSize)) {
@@ -339,7 +339,9 @@ export class StoreGc {
       if (isClosed()) throw new ClusterError("CLOSED", "the store is closed");
       yield pairs.flatMap(([engineKey, record]) => {
         const key = decodeRecordKey(engineKey);
-        return key === undefined ? [] : [{ key, versions: swept.strip(key, decode(record)) }];
+        return key === undefined
+          ? []
+          : [{ key, versions: swept.strip(key, decodeMetadata(record)) }];
       });
     }
   }

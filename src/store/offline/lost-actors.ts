@@ -15,13 +15,22 @@ import { decodeRing } from "../../protocol/codec/ring.ts";
 import { type ActorIndex, ActorTable } from "../encoding/actor-table.ts";
 import {
   actorKey,
+  decodeIndexKey,
   decodeRecordKey,
   kindData,
   kindHint,
+  kindIndex,
   metaKey,
   rangeOfKind,
 } from "../encoding/keyspace.ts";
-import { decodeRecord, encodeRecord } from "../encoding/record.ts";
+import {
+  decodeMetadata,
+  decodeRecord,
+  encodeKeyEntry,
+  encodeRecord,
+  holdsHeader,
+  holdsRecord,
+} from "../encoding/record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import { deleteInvalidWatermarks } from "../state/gc-watermarks.ts";
 
@@ -35,16 +44,22 @@ export async function repairLostActors(engine: Engine, newActor: () => Actor): P
   const savedRing = await engine.get(metaKey("ring"));
   const owners = (savedRing && decodeRing(savedRing)?.owners) ?? [];
   const hasOtherReplica = (engineKey: Uint8Array): boolean => {
-    const key = decodeRecordKey(engineKey);
+    const key = engineKey[0] === kindIndex ? decodeIndexKey(engineKey) : decodeRecordKey(engineKey);
     if (key === undefined || owners.length === 0) return false;
     return engineKey[0] === kindHint || owners[partitionOf(key, owners.length)]!.length > 1;
   };
   let deletedCount = 0;
-  const scan = engine.scan({ gte: rangeOfKind(kindData).gte, lt: rangeOfKind(kindHint).lt });
+  const scan = engine.scan({ gte: rangeOfKind(kindData).gte, lt: rangeOfKind(kindIndex).lt });
   for await (const pairs of scanBatches(scan, scanBatchSize)) {
     const writes: BatchOperation[] = [];
     for (const [key, record] of pairs) {
-      if (decodeRecord(record, actors).kind === "versions") continue;
+      if (key[0] === kindIndex && !holdsRecord(record)) continue;
+      if (decodeMetadata(record, actors).kind === "versions") continue;
+      // The rebuild of the key index writes the header again, if the record remains.
+      if (holdsHeader(record)) {
+        writes.push({ type: "del", key });
+        continue;
+      }
       if (hasOtherReplica(key)) {
         writes.push({ type: "del", key });
         deletedCount += 1;
@@ -52,7 +67,11 @@ export async function repairLostActors(engine: Engine, newActor: () => Actor): P
       }
       const decoded = decodeRecord(record, substitutes);
       if (decoded.kind === "versions")
-        writes.push({ type: "put", key, value: encodeSorted(decoded.versions, substitutes) });
+        writes.push({
+          type: "put",
+          key,
+          value: encodeSorted(decoded.versions, substitutes, holdsRecord(record)),
+        });
     }
     if (writes.length > 0) await engine.batch(writes);
   }
@@ -95,7 +114,7 @@ class SubstituteActors implements ActorIndex {
 }
 
 /** Restores the order by actor, which a substitute can break. */
-function encodeSorted(versions: Versions, actors: ActorIndex): Uint8Array {
+function encodeSorted(versions: Versions, actors: ActorIndex, isKeyEntry: boolean): Uint8Array {
   const sorted = {
     vector: versions.vector.toSorted(compareDots),
     dots: versions.dots.toSorted(compareDots),
@@ -103,5 +122,6 @@ function encodeSorted(versions: Versions, actors: ActorIndex): Uint8Array {
     siblings: versions.siblings.toSorted((a, b) => compareDots(a.dot, b.dot)),
   };
   const keepTimes = versions.vector.some(({ time }) => time > 0);
-  return encodeRecord(sorted, actors, { keepTimes, mayBeUnmigrated: true }).slice();
+  const encode = isKeyEntry ? encodeKeyEntry : encodeRecord;
+  return encode(sorted, actors, { keepTimes, mayBeUnmigrated: true }).slice();
 }

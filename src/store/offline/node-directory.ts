@@ -1,5 +1,5 @@
 /**
- * Reads user data from a stopped node's directory, in token order. It omits node-local state
+ * Reads user data from a stopped node's directory. It omits node-local state
  * (metadata, hints, actor indexes and operation IDs), so replicas in sync give identical output.
  */
 
@@ -8,6 +8,7 @@ import { viewOf, withOneValue } from "../../core/requests/visible.ts";
 import { ClusterError } from "../../errors.ts";
 import type { NodeId } from "../../model/base/ids.ts";
 import {
+  hasOwnToken,
   isOldRowKey,
   type Key,
   keyOf,
@@ -17,6 +18,7 @@ import {
 } from "../../model/base/key.ts";
 import { isRowBucket } from "../../model/base/rows.ts";
 import { bucketRecordsOf, findBucket } from "../../model/ring/buckets.ts";
+import { keyOrderedRecords, supports } from "../../model/ring/features.ts";
 import type { BucketRecord } from "../../model/ring/ring-state.ts";
 import type { NumberVerdict } from "../../model/updates/counter.ts";
 import {
@@ -31,20 +33,22 @@ import { merge, noVersions, type Versions } from "../../model/versions/versions.
 import { decodeRing } from "../../protocol/codec/ring.ts";
 import { ActorTable } from "../encoding/actor-table.ts";
 import {
+  decodeIndexKey,
   decodeRecordKey,
-  encodeRecordKey,
+  encodeIndexKey,
   kindData,
   kindHint,
+  kindIndex,
   metaKey,
   rangeOfKind,
-  selfTarget,
 } from "../encoding/keyspace.ts";
-import { decodeRecord } from "../encoding/record.ts";
+import { decodeRecord, holdsHeader, holdsRecord } from "../encoding/record.ts";
 import { detectStoreFormat, unsupportedVersionError } from "../encoding/store-format.ts";
+import { findAnyRecord, findRecord } from "../engine/read-record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import { ExpiryHorizons } from "../state/expiry-horizons.ts";
 import { GcWatermarks } from "../state/gc-watermarks.ts";
-import { isBucketUnused } from "../state/key-index.ts";
+import { hasCompleteIndex, isBucketUnused } from "../state/key-index.ts";
 
 /** A user key and its values. `values` is empty if the key was deleted or has expired. */
 export interface UserEntry {
@@ -82,6 +86,7 @@ export class NodeDirectory {
   readonly #watermarks: readonly GcWatermark[];
   readonly #horizons: ExpiryHorizons;
   readonly #now: number;
+  readonly #usesKeyEntries: boolean;
 
   /** Opens a reader that omits expired values. Rejects if the store version is unsupported. */
   static async open(engine: Engine, now: number): Promise<NodeDirectory> {
@@ -104,6 +109,7 @@ export class NodeDirectory {
       bucketRecordsOf(ring),
       ring.clusterId,
       ring.members.filter(({ state }) => state !== "left").map(({ id }) => id),
+      "protocol" in ring && supports(ring, keyOrderedRecords),
     );
   }
 
@@ -116,6 +122,7 @@ export class NodeDirectory {
     buckets: readonly BucketRecord[],
     clusterId: string,
     memberIds: readonly NodeId[],
+    usesKeyEntries: boolean,
   ) {
     this.clusterId = clusterId;
     this.memberIds = memberIds;
@@ -125,6 +132,7 @@ export class NodeDirectory {
     this.#watermarks = watermarks;
     this.#horizons = horizons;
     this.#now = now;
+    this.#usesKeyEntries = usesKeyEntries;
   }
 
   async get(bucket: string, bytes: Uint8Array): Promise<UserEntry | undefined> {
@@ -132,7 +140,7 @@ export class NodeDirectory {
     // A directory of release 0.6.0 has other tokens under such a name.
     if (isRowBucket(bucket)) keys.push(withWholeKeyToken({ bucket, bytes }));
     for (const key of keys) {
-      const record = await this.#engine.get(encodeRecordKey(key, selfTarget));
+      const record = await findAnyRecord(this.#engine, key);
       if (record !== undefined) return this.#entryOf(key, this.#decode(record));
     }
     return undefined;
@@ -143,9 +151,10 @@ export class NodeDirectory {
     return isBucketUnused(this.#engine, bucket);
   }
 
-  /** Yields every key that has a value. */
+  /** Yields every key that has a value. From cluster protocol 8, they are in key order, and before in token order. */
   async *entries(): AsyncGenerator<UserEntry, void, undefined> {
-    for await (const [key, record] of this.#records(kindData)) {
+    const records = this.#usesKeyEntries ? this.#recordsInKeyOrder() : this.#records(kindData);
+    for await (const [key, record] of records) {
       const entry = this.#entryOf(key, this.#decode(record));
       if (entry.values.length > 0) yield entry;
     }
@@ -196,7 +205,7 @@ export class NodeDirectory {
   }
 
   async #replicaOf(key: Key): Promise<Replica> {
-    const record = await this.#engine.get(encodeRecordKey(key, selfTarget).slice());
+    const record = await findAnyRecord(this.#engine, key);
     return {
       versions: record === undefined ? noVersions : this.#decode(record),
       watermark: this.#watermarks[partitionOf(key, this.#watermarks.length)] ?? emptyWatermark,
@@ -211,6 +220,22 @@ export class NodeDirectory {
         yield [key, record];
       }
     }
+  }
+
+  /** If the key index is not complete, the records that it lacks come last. */
+  async *#recordsInKeyOrder(): AsyncGenerator<readonly [Key, Uint8Array], void, undefined> {
+    const engine = this.#engine;
+    for await (const pairs of scanBatches(engine.scan(rangeOfKind(kindIndex)), scanBatchSize)) {
+      for (const [indexKey, entry] of pairs) {
+        const key = decodeIndexKey(indexKey);
+        const record = holdsRecord(entry) ? entry : await findRecord(engine, key);
+        if (record !== undefined) yield [key, record];
+      }
+    }
+    if (await hasCompleteIndex(engine)) return;
+    for await (const [key, entry] of this.#records(kindData))
+      if (!holdsHeader(entry) && hasOwnToken(key) && !(await engine.has(encodeIndexKey(key))))
+        yield [key, entry];
   }
 
   #decode(record: Uint8Array): Versions {

@@ -6,21 +6,13 @@
 import type { BatchOperation, Engine, WriteOptions } from "../../../native-free-engine/index.ts";
 import { copyToSlab } from "../../model/base/slab.ts";
 
-/** Each method returns the promise of the whole batch. */
 export class AtomicWrite {
   readonly #operations: BatchOperation[] = [];
   readonly #result = Promise.withResolvers<void>();
   /** The batch may use the reserved disk space only if each of its writes may. */
   #usesReserve = true;
 
-  put(key: Uint8Array, value: Uint8Array, options?: WriteOptions): Promise<void> {
-    return this.batch([{ type: "put", key, value }], options);
-  }
-
-  delete(key: Uint8Array): Promise<void> {
-    return this.batch([{ type: "del", key }]);
-  }
-
+  /** Returns the promise of the whole batch. */
   batch(operations: readonly BatchOperation[], options?: WriteOptions): Promise<void> {
     // The encoders of keys and records reuse their buffers.
     for (const one of operations) {

@@ -58,15 +58,14 @@ export class StoreReader {
   }
 
   /**
-   * Returns undefined if the record may not be durable yet, or if the read fails or must wait. A large
-   * value is borrowed from the engine (see `getDirect`), so the caller must copy or decode it at once.
+   * Returns undefined if the record may not be durable yet, or if the read fails or must wait.
    */
   readDirectly(key: Key): Versions | undefined {
     const { records, clock } = this.#deps;
     // The engine shows a write before its sync.
     if (records.cache.mayHave(key)) return undefined;
     try {
-      const outcome = this.#readData(key, clock.now(), true);
+      const outcome = this.#readData(key, clock.now());
       if (!(outcome instanceof Promise)) return outcome.versions;
       outcome.catch(() => {});
     } catch {
@@ -83,10 +82,10 @@ export class StoreReader {
     finish(index, await read.catch((error: unknown) => this.#deps.outcomes.toFailure(error)));
   }
 
-  #readData(key: Key, now: Millis, borrows = false): StoredVersions | Promise<StoredVersions> {
+  #readData(key: Key, now: Millis): StoredVersions | Promise<StoredVersions> {
     const { records, watermarks, horizons, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
-    const stored = records.read(key, selfTarget, borrows);
+    const stored = records.read(key, selfTarget);
     const mayBeUnsynced = records.mayBeUnsynced(key);
     const isUnmerged = records.unmerged.has(key);
     if (stored instanceof Promise)

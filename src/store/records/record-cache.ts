@@ -4,9 +4,10 @@
  */
 
 import type { Hash, NodeId } from "../../model/base/ids.ts";
-import { isSameKey, type Key } from "../../model/base/key.ts";
+import { hasOwnToken, isSameKey, type Key } from "../../model/base/key.ts";
 import { NumberTable } from "../../model/base/number-table.ts";
 import { noVersions, type Versions } from "../../model/versions/versions.ts";
+import { selfTarget } from "../encoding/keyspace.ts";
 import type { PendingCommit } from "./pending-writes.ts";
 
 export interface RecordState {
@@ -16,9 +17,15 @@ export interface RecordState {
   readonly digest: Hash | undefined;
   /** The record's encoded size, or 0 if the record is absent. */
   readonly bytes: number;
+  readonly isInKeyEntry: boolean;
 }
 
-export const absentRecord: RecordState = { versions: noVersions, digest: undefined, bytes: 0 };
+export const absentRecord: RecordState = {
+  versions: noVersions,
+  digest: undefined,
+  bytes: 0,
+  isInKeyEntry: false,
+};
 
 /** A write that the engine has not confirmed, with what is needed to undo it. */
 export interface RecordWrite {
@@ -36,13 +43,13 @@ export interface RecordWrite {
 export interface CachedRecord {
   readonly key: Key;
   readonly target: NodeId;
+  /** False for a hint, and for a copy under a wrong token, whose key entry belongs to the real record. */
+  readonly ownsKeyEntry: boolean;
   /** Includes the unconfirmed writes. Meaningless while `load` is set. */
   state: RecordState;
   /** A read that waits for a slow disk, or the error of a read. */
   load: Promise<void> | { readonly error: unknown } | undefined;
   lastWrite: RecordWrite | undefined;
-  /** The latest write of this record's index entry since it was cached. */
-  indexWrite: PendingCommit | undefined;
   pinCount: number;
   /** The next record with the same `key.low`. */
   next: CachedRecord | undefined;
@@ -74,10 +81,10 @@ export class RecordCache {
     const record: CachedRecord = {
       key,
       target,
+      ownsKeyEntry: target === selfTarget && hasOwnToken(key),
       state: absentRecord,
       load: undefined,
       lastWrite: undefined,
-      indexWrite: undefined,
       pinCount: 1,
       next: undefined,
     };

@@ -19,21 +19,17 @@
  * - If B fails too, `finishWrite` undoes B and then A. The record, its tree and its statistics return to v0.
  */
 
-import {
-  type BatchOperation,
-  valueBytesMax,
-  type WriteOptions,
-} from "../../../native-free-engine/index.ts";
+import type { BatchOperation, WriteOptions } from "../../../native-free-engine/index.ts";
 import {
   checkSpaceForPut,
+  getDirect,
   lacksSpaceForPut,
   stallQueueOf,
 } from "../../../native-free-engine/online-repair.ts";
 import { mayLeaveIndex } from "../../core/pages/unindexed-deletes.ts";
 import { ClusterError } from "../../errors.ts";
 import type { NodeId, Partition } from "../../model/base/ids.ts";
-import { hasOwnToken, type Key, keyOf, partitionOf } from "../../model/base/key.ts";
-import { isRowBucket } from "../../model/base/rows.ts";
+import { type Key, partitionOf } from "../../model/base/key.ts";
 import { stampOf } from "../../model/versions/ballots.ts";
 import { digestOf } from "../../model/versions/digest.ts";
 import { withoutLock } from "../../model/versions/locks.ts";
@@ -49,12 +45,27 @@ import {
 } from "../../model/versions/versions.ts";
 import type { ActorTable } from "../encoding/actor-table.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspace.ts";
-import { decodeRecord, encodeHeader, encodeRecord, valueBytesOf } from "../encoding/record.ts";
-import { readRecord } from "../engine/read-record.ts";
+import {
+  encodeOptionsFor,
+  entryWrite,
+  entryWritesOf,
+  type Layout,
+  leavesIndex,
+  type PlacedRecord,
+  placeByToken,
+  placeRecord,
+} from "../encoding/placement.ts";
+import {
+  type DecodedRecord,
+  decodeMetadata,
+  decodeRecord,
+  encodeHeader,
+  holdsRecord,
+  valueBytesOf,
+} from "../encoding/record.ts";
+import { findAnyRecord, findRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
-import { headerRecordBytesMin, type UnindexedDeletes } from "../state/key-index.ts";
-import { encodeCopy } from "../state/row-copies.ts";
 import type { StoreContext } from "../store-context.ts";
 import { AtomicWrite } from "./atomic-write.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -72,12 +83,14 @@ export interface RecordStoreDeps extends StoreContext {
   readonly expiredRanges: { onWrite(key: Key, isIndexed: boolean): void };
   /** Called once per failed group commit. */
   onFailure(error: unknown): void;
-  /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
-  readonly keepTimes: boolean;
+  readonly layout: Layout;
 }
 
-/** Why a record is written. This decides whether the write may use the reserved disk space. */
-export type WriteCause = "update" | "restamp" | "delete" | "gc";
+/**
+ * Why a record is written. This decides whether the write may use the reserved disk space. A `move` stores
+ * the same versions again, to convert their entries.
+ */
+export type WriteCause = "update" | "restamp" | "delete" | "gc" | "move";
 
 /** Allows a write on a full disk. Used for tombstones and for writes that shrink a record. */
 const reservedSpaceOptions: WriteOptions = { useReservedSpace: true };
@@ -95,7 +108,7 @@ export class RecordStore {
   readonly cache: RecordCache;
   readonly unmerged = new UnmergedRecords();
   /** Follows the saved ring. */
-  unindexedDeletes: UnindexedDeletes = "none";
+  layout: Layout;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   #hasFailedCommit = false;
@@ -106,21 +119,28 @@ export class RecordStore {
 
   constructor(deps: RecordStoreDeps) {
     this.#deps = deps;
+    this.layout = deps.layout;
     this.cache = new RecordCache({
-      fetch: (key, target) => readRecord(deps.engine, key, target),
+      fetch: (key, target) => findAnyRecord(deps.engine, key, target),
       decode: (key, target, bytes) => {
         const versions = this.#strip(key, target, this.decode(bytes));
-        return { versions, digest: digestOf(versions), bytes: bytes.length };
+        const isInKeyEntry = holdsRecord(bytes);
+        const recordBytes = isInKeyEntry ? bytes.length - 1 : bytes.length;
+        return { versions, digest: digestOf(versions), bytes: recordBytes, isInKeyEntry };
       },
     });
   }
 
   /**
    * Reads a record from the engine, bypassing the cache: the engine has every acknowledged
-   * write. Returns a promise only if the read waits for a slow disk, and may throw. See `getDirect` for `borrows`.
+   * write. Returns a promise only if the read waits for a slow disk, and may throw.
    */
-  read(key: Key, target: NodeId, borrows = false): Versions | Promise<Versions> {
-    const record = readRecord(this.#deps.engine, key, target, borrows);
+  read(key: Key, target: NodeId): Versions | Promise<Versions> {
+    const { engine } = this.#deps;
+    const record =
+      target === selfTarget
+        ? findRecord(engine, key)
+        : getDirect(engine, encodeRecordKey(key, target));
     if (!(record instanceof Promise)) return this.#toVersions(key, target, record);
     return record.then((bytes) => this.#toVersions(key, target, bytes));
   }
@@ -161,7 +181,15 @@ export class RecordStore {
 
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
   decode(bytes: Uint8Array, horizons?: readonly Horizon[]): Versions {
-    const decoded = decodeRecord(bytes, this.#deps.actors);
+    return this.#versionsOf(decodeRecord(bytes, this.#deps.actors), horizons);
+  }
+
+  /** Like `decode`, but also accepts a header, whose values are all zeros. */
+  decodeMetadata(bytes: Uint8Array, horizons?: readonly Horizon[]): Versions {
+    return this.#versionsOf(decodeMetadata(bytes, this.#deps.actors), horizons);
+  }
+
+  #versionsOf(decoded: DecodedRecord, horizons: readonly Horizon[] | undefined): Versions {
     if (decoded.kind === "versions") return this.#deps.horizons.apply(decoded.versions, horizons);
     throw new ClusterError("CORRUPTION", `the store contains ${decoded.why}`);
   }
@@ -171,32 +199,35 @@ export class RecordStore {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
     const isRemoval = isEmpty(versions);
-    const record = isRemoval ? noBytes : this.#encode(versions);
-    const usesReserve = this.#mayUseReserve(cause, before, versions, record.length);
+    const placed = this.#place(cached, versions);
+    const usesReserve = this.#mayUseReserve(cause, before, versions, placed.recordBytes);
     // On a full disk, refuse the write before the cache has its value. A later delete would build on
     // the cached record, and could store that value in the space that is reserved for deletes.
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
-    const isIndexed = !isRemoval && !this.#leavesIndex(key, versions);
+    const isIndexed = placed.keyEntry !== undefined;
     if (cached.target === selfTarget) this.#deps.expiredRanges.onWrite(key, isIndexed);
-    const entry = isIndexed ? this.#indexEntryOf(cached, versions, record) : undefined;
-    const changesIndex = this.#changesIndex(key, cached, entry);
-    const engineKey = encodeRecordKey(key, cached.target);
-    const indexKey = changesIndex ? encodeIndexKey(key) : undefined;
-    const options = writeOptionsFor(versions, usesReserve);
-    const commit = isRemoval
-      ? this.#delete(engineKey, indexKey)
-      : this.#put(engineKey, record, indexKey, entry, options);
-    if (indexKey !== undefined) cached.indexWrite = commit;
+    const writes = cached.ownsKeyEntry
+      ? entryWritesOf(key, placed)
+      : [entryWrite(encodeRecordKey(key, cached.target), placed.tokenEntry)];
+    const commit = this.#send(
+      writes,
+      isRemoval ? undefined : writeOptionsFor(versions, usesReserve),
+    );
     if (!isIndexed && stampOf(versions) !== undefined) this.#trackDelete(commit);
-    // The entry of a copy under a wrong token outlasts that record.
-    if (hasOnlyTtlRecords(versions.siblings) && (isIndexed || !hasOwnToken(key)))
+    // The key entry that an older release wrote for a copy under a wrong token outlasts that record.
+    const keepsKeyEntry = isIndexed || (cached.target === selfTarget && !cached.ownsKeyEntry);
+    if (keepsKeyEntry && hasOnlyTtlRecords(versions.siblings))
       this.#deps.liveKeys.invalidate(key.bucket);
-    const digest = isRemoval ? undefined : digestOf(versions);
-    this.#applyChange(cached, { versions, digest, bytes: record.length });
+    this.#applyChange(cached, {
+      versions,
+      digest: isRemoval ? undefined : digestOf(versions),
+      bytes: placed.recordBytes,
+      isInKeyEntry: holdsRecord(placed.keyEntry),
+    });
     if (previous !== undefined) previous.hasSuccessor = true;
     // Watchers are told only about writes that change what a read returns.
     const keepsValues =
-      cause === "gc"
+      cause === "gc" || cause === "move"
         ? versions.siblings.length === before.versions.siblings.length
         : keepsConsistentValue(before.versions, versions);
     const unreported = cached.target === selfTarget && !keepsValues ? versions : undefined;
@@ -231,11 +262,35 @@ export class RecordStore {
   unindex({ key, state, lastWrite }: CachedRecord, tombstone: Versions): void {
     const { engine } = this.#deps;
     // If a pending write of the tombstone failed, the earlier value would have no index entry.
-    if (this.unindexedDeletes === "none" || lastWrite !== undefined || lacksSpaceForPut(engine))
+    if (
+      this.layout.unindexedDeletes === "none" ||
+      lastWrite !== undefined ||
+      lacksSpaceForPut(engine)
+    )
       return;
     const stamp = stampOf(tombstone);
     if (stamp && isSameDot(stamp, stampOf(state.versions)) && mayLeaveIndex(key, state.versions))
       this.#trackCommit(engine.delete(encodeIndexKey(key), { sync: false }));
+  }
+
+  /**
+   * Makes a key's entries agree with the record that a read finds, and does not change that record. A header
+   * without a record becomes an empty key entry, which shows that the key is lost (unrefilled-keys.ts).
+   * Call only from `WriteBatch.apply`, and only without a pending write, which replaces both entries.
+   */
+  repairEntries({ key, state: { versions, digest, isInKeyEntry } }: CachedRecord): Promise<void> {
+    const { actors, liveKeys } = this.#deps;
+    const tokenKey = encodeRecordKey(key, selfTarget);
+    if (isInKeyEntry) {
+      const header = encodeHeader(versions, actors, encodeOptionsFor(versions, this.layout));
+      return this.#send([entryWrite(tokenKey, header)], undefined).promise;
+    }
+    const isLost = digest === undefined;
+    const keyEntry = isLost || !leavesIndex(key, versions, this.layout) ? noBytes : undefined;
+    const writes = [entryWrite(encodeIndexKey(key), keyEntry)];
+    if (isLost) writes.push(entryWrite(tokenKey, undefined));
+    liveKeys.invalidate(key.bucket);
+    return this.#send(writes, undefined).promise;
   }
 
   /** Call when a write's commit completes. A failed write is undone once all later writes have failed. */
@@ -257,9 +312,10 @@ export class RecordStore {
   }
 
   /** Throws DISK_FULL if the disk is known to be too full for `write` to store `next`. */
-  checkSpace({ key, target, state }: CachedRecord, next: Versions): void {
-    const versions = this.#strip(key, target, next);
-    if (!this.#mayUseReserve("update", state, versions, this.#encode(versions).length))
+  checkSpace(cached: CachedRecord, next: Versions): void {
+    const versions = this.#strip(cached.key, cached.target, next);
+    const { recordBytes } = this.#place(cached, versions);
+    if (!this.#mayUseReserve("update", cached.state, versions, recordBytes))
       checkSpaceForPut(this.#deps.engine);
   }
 
@@ -292,6 +348,7 @@ export class RecordStore {
     after: Versions,
     afterBytes: number,
   ): boolean {
+    if (cause === "move") return false;
     // A new leader rewrites a consistent key under its own ballot (a restamp) before it serves a read.
     if (cause === "restamp" || isDeleted(after)) return true;
     // A delete adds no value, although its record may keep that of a concurrent write.
@@ -317,71 +374,11 @@ export class RecordStore {
     return versions === state.versions ? state : { ...state, versions, digest: digestOf(versions) };
   }
 
-  #encode(versions: Versions): Uint8Array {
+  #place({ key, ownsKeyEntry }: CachedRecord, versions: Versions): PlacedRecord {
     const { actors } = this.#deps;
-    // Two kinds of record need the times of their version vector. Under last-write-wins, a tombstone's
-    // time decides whether it supersedes a value that the delete did not see. On a one-node cluster,
-    // GC uses the time of a consistent key's last write to decide when its receipts can go.
-    const keepTimes =
-      this.#deps.keepTimes ||
-      hasOnlyTtlRecords(versions.siblings) ||
-      versions.receipts !== undefined;
-    const record = encodeRecord(versions, actors, { keepTimes });
-    if (record.length <= valueBytesMax) return record;
-    throw new ClusterError(
-      "VALUE_TOO_LARGE",
-      `the key's siblings total ${record.length} bytes, over the limit of ${valueBytesMax}`,
-    );
-  }
-
-  /** Returns the value of the key index entry: a small row's copy, a large record's header, or no bytes. */
-  #indexEntryOf({ key, target }: CachedRecord, versions: Versions, record: Uint8Array): Uint8Array {
-    const { actors, keepTimes } = this.#deps;
-    if (target !== selfTarget) return noBytes;
-    if (record.length < headerRecordBytesMin)
-      return isRowBucket(key.bucket) && hasOwnToken(key) ? encodeCopy(record) : noBytes;
-    if (versions.siblings.length === 0) return noBytes;
-    if (!hasOwnToken(key)) return noBytes;
-    return encodeHeader(versions, actors, { keepTimes });
-  }
-
-  /** The tombstone of a consistent key that has other replicas stays in the index until `unindex`. */
-  #leavesIndex(key: Key, versions: Versions): boolean {
-    if (this.unindexedDeletes === "none" || !mayLeaveIndex(key, versions)) return false;
-    return this.unindexedDeletes === "all" || stampOf(versions) === undefined;
-  }
-
-  /** Whether a write must change the key index entry. `entry` is undefined if the record gets no entry. */
-  #changesIndex(key: Key, cached: CachedRecord, entry: Uint8Array | undefined): boolean {
-    if (cached.target !== selfTarget) return false;
-    if (isRowBucket(key.bucket)) {
-      if (hasOwnToken(key)) return true;
-      // This is a tombstone or an expired value that release 0.6.0 left under the name of a row bucket. If a
-      // row has the same name, the entry is the row's. In doubt, keep an entry: an empty one is valid for both.
-      const hasRow = this.#hasRecord(keyOf(key.bucket, key.bytes));
-      return entry === undefined ? hasRow === false : hasRow !== true;
-    }
-    // An old release's copy under a wrong token (`hasOwnToken`) shares the real record's index entry.
-    if (entry === undefined) return hasOwnToken(key);
-    // The entry may hold the header of the previous record.
-    if (entry.length > 0 || cached.state.bytes >= headerRecordBytesMin) return true;
-    // The previous record is absent or deleted, so it may have no entry.
-    if (mayLeaveIndex(key, cached.state.versions) || cached.state.digest === undefined) return true;
-    // The write that created the entry may fail while this one succeeds, as on a full disk.
-    return cached.indexWrite?.hasSucceeded === false;
-  }
-
-  /** True if the key has a data record or is being written. Undefined if the read would wait, or fails. */
-  #hasRecord(key: Key): boolean | undefined {
-    if (this.cache.find(key, selfTarget) !== undefined) return true;
-    try {
-      const versions = this.read(key, selfTarget);
-      if (!(versions instanceof Promise)) return versions !== noVersions;
-      versions.catch(() => {});
-    } catch {
-      // A read of the key itself reports the error.
-    }
-    return undefined;
+    return ownsKeyEntry
+      ? placeRecord(key, versions, actors, this.layout)
+      : placeByToken(versions, actors, this.layout);
   }
 
   /** After a failed sync, the engine keeps showing the delete, so that commit stays in the set. */
@@ -393,33 +390,13 @@ export class RecordStore {
     });
   }
 
-  #delete(key: Uint8Array, indexKey: Uint8Array | undefined): PendingCommit {
-    const engine = this.#atomicWrite ?? this.#deps.engine;
-    if (indexKey === undefined) return this.#trackCommit(engine.delete(key));
-    const deletes = [key, indexKey].map((one): BatchOperation => ({ type: "del", key: one }));
-    return this.#trackCommit(engine.batch(deletes));
-  }
-
-  /** Deletes the index entry if `indexKey` has no `entry`. */
-  #put(
-    key: Uint8Array,
-    value: Uint8Array,
-    indexKey: Uint8Array | undefined,
-    entry: Uint8Array | undefined,
-    options: WriteOptions | undefined,
-  ): PendingCommit {
+  /** Adds the actor table entries that the encoded record needs, and writes the batch. */
+  #send(writes: BatchOperation[], options: WriteOptions | undefined): PendingCommit {
     const { actors } = this.#deps;
     const engine = this.#atomicWrite ?? this.#deps.engine;
     const unsavedActors = actors.takeUnsavedIndices();
-    if (unsavedActors.length === 0 && indexKey === undefined)
-      return this.#trackCommit(engine.put(key, value, options));
-    const puts: BatchOperation[] = [{ type: "put", key, value }];
-    if (indexKey !== undefined)
-      puts.push(
-        entry ? { type: "put", key: indexKey, value: entry } : { type: "del", key: indexKey },
-      );
-    for (const index of unsavedActors) puts.push(actors.putOperationFor(index));
-    const commit = this.#trackCommit(engine.batch(puts, options));
+    for (const index of unsavedActors) writes.push(actors.putOperationFor(index));
+    const commit = this.#trackCommit(engine.batch(writes, options));
     if (unsavedActors.length === 0) return commit;
     commit.onComplete((failure) => {
       if (failure === undefined) actors.markSaved(unsavedActors);

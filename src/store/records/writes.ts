@@ -41,6 +41,7 @@ import {
   type Versions,
 } from "../../model/versions/versions.ts";
 import { selfTarget } from "../encoding/keyspace.ts";
+import { belongsInKeyEntry } from "../encoding/placement.ts";
 import type { OutcomeCallback, OutcomeQueue } from "../outcomes.ts";
 import type { StoreContext } from "../store-context.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
@@ -227,6 +228,40 @@ export class StoreWriter {
     return this.rewrite(keys, (stored) =>
       !isEmpty(stored) && shouldDelete() ? noVersions : stored,
     );
+  }
+
+  /** Moves the records of `keys` from their token entries to their key entries. */
+  moveRecords(keys: readonly Key[]): Promise<void> {
+    const items = keys.map((key) => ({ key }));
+    return this.#changeAll(items, (_index, [record]) => {
+      const { versions, isInKeyEntry } = record!.state;
+      if (!isInKeyEntry && belongsInKeyEntry(versions))
+        this.#deps.records.write(record!, versions, "move");
+    });
+  }
+
+  /** See `RecordStore.repairEntries`. Returns the keys that it has skipped, because their records are malformed. */
+  async repairEntries(keys: readonly Key[]): Promise<Key[]> {
+    const malformed: Key[] = [];
+    const writes = new Set<Promise<void>>();
+    await new Promise<void>((resolve, reject) =>
+      this.#batches.run({
+        items: keys.map((key) => ({ key })),
+        apply: (_index, [record]) => {
+          if (record!.lastWrite === undefined)
+            writes.add(this.#deps.records.repairEntries(record!));
+          return true;
+        },
+        onFailure: (index, error) => {
+          if (error instanceof ClusterError && error.code === "CORRUPTION")
+            malformed.push(keys[index]!);
+          else reject(error);
+        },
+        onDone: () => resolve(),
+      }),
+    );
+    await Promise.all(writes);
+    return malformed;
   }
 
   /** See `RecordStore.unindex`. */

@@ -1,18 +1,21 @@
 /**
- * The key index has an entry for each data record, sorted by bucket and key. `RecordStore` writes
- * an entry in the same batch as its record. This module adds the entries of older records.
+ * The key index consists of the key entries (encoding/placement.ts). `RecordStore` writes both entries of a key
+ * in one batch. This module runs the background tasks for the entries that it did not write:
+ *
+ * - The build adds the key entries of a directory from before release 0.3.0.
+ * - A rebuild makes each key's entries agree again, after a quarantine, a salvage or a restore. Until it ends,
+ *   a scan of either kind of entry may miss a record. Point reads are correct throughout.
+ * - The conversion moves old records to their key entries, after the switch to cluster protocol 8.
+ *
+ * Each task writes a key while its other writes are held, and saves its progress afterwards. A crash only
+ * repeats work.
  *
  * A complete index lacks only the entries of deleted keys (core/pages/unindexed-deletes.ts). The engine shows
  * a delete before its sync, so a reader must wait with `RecordStore.waitForSyncs` even if it found no key.
  * The index may also have entries of deleted keys, and entries without a record, which readers skip.
- *
- * An entry is empty, or holds the header of a large record: the record without its values. A listing
- * of keys reads the header instead of the record. The entry of a small row is a copy of its record
- * (row-copies.ts). The build writes only empty entries, which stay valid if a write of the key overtakes them.
  */
 
-import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
-import { sleep } from "../../../native-free-engine/base/real-timers.ts";
+import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { isFileDamage } from "../../../native-free-engine/errors.ts";
 import {
   type BatchOperation,
@@ -20,15 +23,16 @@ import {
   isEngineError,
 } from "../../../native-free-engine/index.ts";
 import {
+  diskSpaceOf,
   LostKeysError,
-  type TableLoss,
+  reclaimIfLow,
   type TableRepair,
 } from "../../../native-free-engine/online-repair.ts";
 import type { IndexState } from "../../core/events.ts";
-import { isRowBucket } from "../../model/base/rows.ts";
-import { isSoleMember, type RingState } from "../../model/ring/ring-state.ts";
+import { ClusterError } from "../../errors.ts";
+import type { Key } from "../../model/base/key.ts";
+import type { ActorIndex } from "../encoding/actor-table.ts";
 import {
-  decodeRecordKey,
   encodeIndexKey,
   indexPrefixOf,
   kindData,
@@ -36,32 +40,55 @@ import {
   metaKey,
   rangeOfKind,
 } from "../encoding/keyspace.ts";
-import { findStaleCopies, isCopy, recordOfCopy } from "./row-copies.ts";
+import { entryWrite } from "../encoding/placement.ts";
+import { findMismatchedKeys, findUnlistedKeys, findUnmovedKeys } from "./entry-mismatches.ts";
 
-/** A record of this size gets a header. By default, the engine moves it to a blob file. */
-export const headerRecordBytesMin = 1024;
+export interface KeyIndexDeps {
+  readonly engine: Engine;
+  readonly actors: ActorIndex;
+  usesKeyEntries(): boolean;
+  /** Resolves with the keys whose records are malformed. */
+  repairEntries(keys: readonly Key[]): Promise<readonly Key[]>;
+  moveRecords(keys: readonly Key[]): Promise<void>;
+  /** Default: a timer that does not keep the process alive. */
+  readonly sleep: ((ms: number) => Promise<void>) | undefined;
+  /** See `StoreOptions.conversionStepBytes`. */
+  readonly compactedBytesMin: number | undefined;
+  onError(error: unknown): void;
+}
+
+/** The progress record is a position in this list, then `last`. The index is complete from `complete` on. */
+const stages = ["building", "rebuilding", "complete", "converted"] as const;
+type Stage = (typeof stages)[number];
+
+export interface IndexProgress {
+  readonly stage: Stage;
+  /** The last engine key that the stage's task has passed, or no bytes. The task of `complete` is the conversion. */
+  readonly last: Uint8Array;
+}
 
 const progressKey = metaKey("key-index");
-/** The progress record is a position in this list, then the last engine key that the build has passed. */
-const states: readonly IndexState[] = ["building", "rebuilding", "complete"];
 const progressOptions = { useReservedSpace: true };
-const keysPerBatch = 512;
 const retryMs = 1_000;
+/** The conversion pauses after each batch that moves records, to leave the event loop and the disk to requests. */
+const conversionPauseMs = 2;
+const compactedBytesMinDefault = 64 << 20;
 const noBytes = new Uint8Array(0);
 
-/**
- * Which deletes remove the key's index entry in their own batch: `none` without a saved ring,
- * `all` on a sole member, and otherwise those of `ordinary` keys.
- */
-export type UnindexedDeletes = "none" | "ordinary" | "all";
+export async function loadProgress(engine: Engine): Promise<IndexProgress> {
+  return decodeProgress(await engine.get(progressKey));
+}
 
-export function unindexedDeletesOf(ring: RingState | undefined): UnindexedDeletes {
-  if (ring === undefined) return "none";
-  return ring.members.some(({ id }) => isSoleMember(ring, id)) ? "all" : "ordinary";
+function decodeProgress(record: Uint8Array | undefined): IndexProgress {
+  return { stage: stages[record?.[0] ?? 0] ?? "rebuilding", last: record?.slice(1) ?? noBytes };
+}
+
+function stateOf({ stage }: IndexProgress): IndexState {
+  return stage === "converted" ? "complete" : stage;
 }
 
 export async function hasCompleteIndex(engine: Engine): Promise<boolean> {
-  return states[(await engine.get(progressKey))?.[0] ?? 0] === "complete";
+  return stateOf(await loadProgress(engine)) === "complete";
 }
 
 /** True if the index is complete, and has no entry in the bucket. The bucket then has no value. */
@@ -73,139 +100,185 @@ export async function isBucketUnused(engine: Engine, bucket: string): Promise<bo
 
 /** Also works while a damaged file that holds the progress record awaits quarantine. */
 export function isIndexComplete(repair: TableRepair): boolean {
-  return states[repair.readMetadata(progressKey)?.[0] ?? 0] === "complete";
+  return stateOf(decodeProgress(repair.readMetadata(progressKey))) === "complete";
 }
 
 export class KeyIndex {
+  readonly #deps: KeyIndexDeps;
+  #progress: IndexProgress;
   /** Set if the build has stopped at lost records. It resumes when their loss is accepted. */
-  lostKeysError: LostKeysError | undefined;
-  readonly #engine: Engine;
-  readonly #onError: (error: unknown) => void;
-  readonly #hasLostKeys: () => boolean;
-  #state: IndexState = "building";
+  #lostKeysError: LostKeysError | undefined;
   #isStopped = false;
-  #built: Promise<void> = Promise.resolve();
+  #built: Promise<void> | undefined;
+  #converted: Promise<void> | undefined;
+  /** Ends the current wait for a timer or a compaction. */
+  #interrupt: (() => void) | undefined;
+  /** The bytes that the conversion has moved since its last compaction, and the engine key at which that ended. */
+  #moved = { bytes: 0, after: rangeOfKind(kindData).gte };
 
-  constructor(engine: Engine, onError: (error: unknown) => void, hasLostKeys: () => boolean) {
-    this.#engine = engine;
-    this.#onError = onError;
-    this.#hasLostKeys = hasLostKeys;
+  constructor(progress: IndexProgress, deps: KeyIndexDeps) {
+    this.#progress = progress;
+    this.#deps = deps;
   }
 
   get state(): IndexState {
-    return this.#state;
+    return stateOf(this.#progress);
   }
 
   /** False during a build, and after damage has stopped one. */
   get isIdle(): boolean {
-    return this.#state === "complete";
+    return this.state === "complete";
   }
 
-  /** Returns the record or the header that an entry of a complete index holds, or else no bytes. */
-  contentOf(entry: Uint8Array): Uint8Array {
-    if (!isCopy(entry)) return entry;
-    // While keys are lost, the rebuild that empties the copies of quarantined records has not run yet.
-    return this.#hasLostKeys() ? noBytes : recordOfCopy(entry);
+  /** Throws unless a scan of the key entries finds every record. */
+  checkComplete(): void {
+    const { state } = this;
+    if (state === "complete") return;
+    const code = state === "building" ? "INDEX_BUILDING" : "NOT_READY";
+    throw this.#lostKeysError ?? new ClusterError(code, `the node is ${state} its key index`);
   }
 
-  /** Loads the index's state, and resumes its build if it is not complete. */
-  async start(): Promise<void> {
-    const progress = await this.#engine.get(progressKey);
-    this.#state = states[progress?.[0] ?? 0] ?? "rebuilding";
-    if (this.#state !== "complete") this.#built = this.#build(progress?.slice(1) ?? noBytes);
+  /** Throws unless a scan of the token entries finds every record. */
+  checkTokenEntries(): void {
+    if (this.state === "rebuilding") this.checkComplete();
+  }
+
+  /** Returns a promise while `checkTokenEntries` would throw. It rejects if the rebuild stops. */
+  waitForTokenEntries(): Promise<void> | undefined {
+    if (this.state !== "rebuilding") return undefined;
+    return this.built().then(() => this.checkTokenEntries());
+  }
+
+  /** Starts the tasks that are left. Call again when the layout changes. */
+  start(): void {
+    this.#built ??= this.#runWhile(
+      () => this.state !== "complete",
+      (isFirst) => this.#buildStep(isFirst),
+    );
+    if (!this.#deps.usesKeyEntries()) return;
+    this.#converted ??= this.#built.then(() =>
+      this.#runWhile(
+        () => this.#progress.stage === "complete",
+        () => this.#convertStep(),
+      ),
+    );
   }
 
   /** Resolves when the build has finished or stopped. Never rejects. */
-  built(): Promise<void> {
-    return this.#built;
+  async built(): Promise<void> {
+    await this.#built;
+  }
+
+  /** Resolves when the conversion has finished or stopped, or cannot start yet. Never rejects. */
+  async converted(): Promise<void> {
+    await this.#built;
+    await this.#converted;
   }
 
   stop(): Promise<void> {
     this.#isStopped = true;
-    return this.#built;
+    this.#interrupt?.();
+    return this.converted();
   }
 
-  async #build(after: Uint8Array): Promise<void> {
-    let last: Uint8Array | undefined;
-    while (!this.#isStopped && this.#state !== "complete") {
+  async #runWhile(
+    hasWork: () => boolean,
+    step: (isFirst: boolean) => Promise<void>,
+  ): Promise<void> {
+    for (let isFirst = true; !this.#isStopped && hasWork();) {
       try {
-        // The first write also waits for earlier writes without index entries, so scans see them.
-        if (last === undefined) await this.#save([], this.#state, after);
-        if (last === undefined) last = after;
-        else if (last[0] === kindIndex) last = await this.#emptyStaleCopies(last);
-        else last = await this.#indexBatch(last);
+        await step(isFirst);
+        isFirst = false;
       } catch (error) {
         if (isEngineError(error, "CLOSED")) return;
-        this.#onError(error);
-        if (error instanceof LostKeysError) this.lostKeysError = error;
-        // The repair of a table opens a new store, which starts another build.
-        if (isFileDamage(error)) return;
-        await sleep(retryMs);
+        this.#deps.onError(error);
+        if (error instanceof LostKeysError) this.#lostKeysError = error;
+        // The repair of a table opens a new store, which starts the task again.
+        if (isFileDamage(error) || error instanceof LostKeysError) return;
+        await this.#pause(retryMs);
       }
     }
   }
 
-  /** Indexes the next data records, and returns the engine key after which the build continues. */
-  async #indexBatch(after: Uint8Array): Promise<Uint8Array> {
-    const { gte, lt } = rangeOfKind(kindData);
-    const start = after.length === 0 ? { gte } : { gt: after };
-    const scan = this.#engine.scan({ ...start, lt, values: false, lowPriority: true });
-    const pairs = await scan.nextMany(keysPerBatch).finally(() => scan.close());
-    const indexKeys: Uint8Array[] = [];
-    for (const [engineKey] of pairs) {
-      const key = decodeRecordKey(engineKey);
-      if (key === undefined) continue;
-      const indexKey = encodeIndexKey(key).slice();
-      if (!isRowBucket(key.bucket) || !isCopy(await this.#engine.get(indexKey)))
-        indexKeys.push(indexKey);
+  /** Passes the token entries. A rebuild then passes the key entries. */
+  async #buildStep(isFirst: boolean): Promise<void> {
+    const { engine, actors, repairEntries } = this.#deps;
+    const { stage, last } = this.#progress;
+    // The first write also waits for earlier writes without key entries, so that the scans see them.
+    if (isFirst) return this.#save({ stage, last });
+    const isInIndex = last[0] === kindIndex;
+    const found = await (isInIndex
+      ? findMismatchedKeys(engine, actors, last)
+      : findUnlistedKeys(engine, last));
+    const malformed = await repairEntries(found.keys);
+    // A listing must fail at a malformed record. No write of such a key succeeds, so none needs to be held.
+    if (!isInIndex && malformed.length > 0)
+      await engine.batch(malformed.map((key) => entryWrite(encodeIndexKey(key).slice(), noBytes)));
+    const next = stage === "rebuilding" && !isInIndex ? rangeOfKind(kindIndex).gte : undefined;
+    const passed = found.last ?? next;
+    await this.#save(passed ? { stage, last: passed } : { stage: "complete", last: noBytes });
+  }
+
+  /**
+   * Moves the next records in token order. The old copy of a moved record takes space until a compaction
+   * reaches it. The copies form one range of token entries, so compacting that range bounds the extra space.
+   */
+  async #convertStep(): Promise<void> {
+    const {
+      engine,
+      actors,
+      moveRecords,
+      compactedBytesMin = compactedBytesMinDefault,
+    } = this.#deps;
+    const { keys, last, bytes } = await findUnmovedKeys(engine, actors, this.#progress.last);
+    if (keys.length > 0 && diskSpaceOf(engine)?.isLow) {
+      reclaimIfLow(engine);
+      return this.#pause(retryMs);
     }
-    // A rebuild continues in the index itself, because a stale copy may have no record.
-    const afterRecords = this.#state === "rebuilding" ? rangeOfKind(kindIndex).gte : noBytes;
-    return this.#advance(indexKeys, pairs.length < keysPerBatch ? afterRecords : pairs.at(-1)![0]);
+    await moveRecords(keys);
+    await this.#save(last ? { stage: "complete", last } : { stage: "converted", last: noBytes });
+    this.#moved.bytes += bytes;
+    if (last !== undefined && this.#moved.bytes >= compactedBytesMin) {
+      const range = { gte: this.#moved.after, lte: last };
+      this.#moved = { bytes: 0, after: last };
+      if (!this.#isStopped) await this.#untilStopped(engine.compact(range));
+    } else if (keys.length > 0) await this.#pause(conversionPauseMs);
   }
 
-  async #emptyStaleCopies(after: Uint8Array): Promise<Uint8Array> {
-    const { indexKeys, last = noBytes } = await findStaleCopies(this.#engine, after, keysPerBatch);
-    return this.#advance(indexKeys, last);
+  /** The progress of the conversion needs no sync, because no reader depends on it. */
+  async #save(progress: IndexProgress): Promise<void> {
+    const options = this.isIdle ? { ...progressOptions, sync: false } : progressOptions;
+    await this.#deps.engine.batch([progressWrite(progress)], options);
+    this.#progress = progress;
   }
 
-  /** Writes an empty entry for each index key, and saves the progress. An empty `last` ends the build. */
-  async #advance(indexKeys: readonly Uint8Array[], last: Uint8Array): Promise<Uint8Array> {
-    const puts = indexKeys.map((key): BatchOperation => ({ type: "put", key, value: noBytes }));
-    await this.#save(puts, last.length === 0 ? "complete" : this.#state, last);
-    return last;
+  async #pause(ms: number): Promise<void> {
+    const { sleep } = this.#deps;
+    if (this.#isStopped) return;
+    if (sleep !== undefined) return this.#untilStopped(sleep(ms));
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = setTimeout(resolve, ms).unref();
+    await this.#untilStopped(promise);
+    clearTimeout(timer);
   }
 
-  async #save(puts: BatchOperation[], state: IndexState, last: Uint8Array): Promise<void> {
-    const options = puts.length === 0 ? progressOptions : undefined;
-    await this.#engine.batch([...puts, progressWrite(state, last)], options);
-    this.#state = state;
+  #untilStopped(wait: Promise<void>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#interrupt = resolve;
+      wait.then(resolve, reject);
+    });
   }
 }
 
 /**
- * Whether the loss can leave a record without its index entry, or with the header or copy of another version.
- * A lost value of a blob file only becomes a tombstone, which brings no older record back. It has no copy
- * either, because a node's blob files hold only values of `headerRecordBytesMin` or more.
- */
-export function affectsKeyIndex(loss: TableLoss): boolean {
-  return parseFileName(loss.file).kind === "blob"
-    ? losesIndexEntries(loss)
-    : loss.ranges.length > 0;
-}
-
-export function losesIndexEntries({ ranges }: TableLoss): boolean {
-  return ranges.some(({ lt }) => lt[0]! >= kindIndex);
-}
-
-/**
- * Makes the next store index all records again. Call before data is removed from the engine's
- * files: that can remove an index entry, or bring back a record whose entry was deleted.
+ * Makes the next store rebuild the index. Call before data is removed from the engine's files: that can
+ * remove one entry of a key, or bring back an older one.
  */
 export async function invalidateKeyIndex(engine: Engine): Promise<void> {
-  await engine.batch([progressWrite("rebuilding", noBytes)], { ...progressOptions, sync: true });
+  const write = progressWrite({ stage: "rebuilding", last: noBytes });
+  await engine.batch([write], { ...progressOptions, sync: true });
 }
 
-function progressWrite(state: IndexState, last: Uint8Array): BatchOperation {
-  return { type: "put", key: progressKey, value: Uint8Array.of(states.indexOf(state), ...last) };
+function progressWrite({ stage, last }: IndexProgress): BatchOperation {
+  return { type: "put", key: progressKey, value: Uint8Array.of(stages.indexOf(stage), ...last) };
 }

@@ -437,14 +437,14 @@ describe("the quiescence check", () => {
     expect(replicas.get("cart")).toHaveLength(3);
   });
 
-  test("detects a copy of a row that does not match its record", async () => {
+  test("detects a record without its header", async () => {
     const cluster = new SimCluster({ seed: 8, nodes: 3 });
     await cluster.start();
     const indexKey = encodeIndexKey(keyOf("chat@rows", Buffer.from("c/1")));
-    void cluster.engineOf(2).put(indexKey, Uint8Array.of(0, 1));
+    void cluster.engineOf(2).put(indexKey, Uint8Array.of(1, 0x40, 0));
     await cluster.run(5_000);
     expect(await checkQuiescence(cluster)).toEqual([
-      'node 2 has a copy of row "c/1" of bucket "chat@rows" that has no record',
+      'node 2: key "c/1" of bucket "chat@rows" has no header',
     ]);
   });
 

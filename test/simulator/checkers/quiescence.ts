@@ -11,7 +11,7 @@ import { Ring } from "../../../src/model/ring/ring.ts";
 import type { RingState } from "../../../src/model/ring/ring-state.ts";
 import type { SimCluster } from "../harness/cluster.ts";
 import { checkLiveKeys } from "./live-keys-checker.ts";
-import { checkRowCopies } from "./row-copies-checker.ts";
+import { checkEntries } from "./entries-checker.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 
@@ -39,7 +39,7 @@ export async function checkQuiescence(cluster: SimCluster): Promise<string[]> {
     reasons.push(...(await checkHints(cluster, id)));
     reasons.push(...(await checkPartitions(cluster, id, roots)));
     reasons.push(...(await checkLiveKeys(cluster, id)));
-    reasons.push(...(await checkRowCopies(cluster, id)));
+    reasons.push(...(await checkEntries(cluster, id)));
   }
   for (const [partition, found] of roots) {
     if (found.size < 2) continue;
