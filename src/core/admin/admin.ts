@@ -49,8 +49,7 @@ export type AdminDeps = Omit<
   | "createCheckpoint"
   | "createConsistentBucket"
   | "answerIfBucketExists"
-> &
-  Pick<BucketCreationDeps, "epochOf"> & { unsavedRing(): RingState | undefined };
+> & { unsavedRing(): RingState | undefined };
 
 export class Admin {
   readonly #deps: AdminDeps;
@@ -101,7 +100,7 @@ export class Admin {
     });
     this.#scriptSharing = new ScriptSharing(this.#handlerDeps);
     this.#checkpoints = new ClusterCheckpoints(this.#handlerDeps);
-    this.#removalEraser = new RemovalEraser(deps);
+    this.#removalEraser = new RemovalEraser({ surveys: this.#surveys, ...deps });
     this.#protocolUpgrade = new ProtocolUpgrade(deps, this.#surveys);
   }
 

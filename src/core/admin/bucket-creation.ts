@@ -8,9 +8,7 @@
  *
  * Fewer members than a write quorum may be unreachable, because every acknowledged write is then on
  * a member that answered. A data centre with fewer owners than w has a smaller quorum.
- * A removed node may still run, and can acknowledge writes together with a member that has missed the
- * removal. It counts as unreachable until its partitions have moved, and also while an unreachable member
- * may have missed the removal (recent-removals.ts).
+ * A node that may have acknowledged a write, but cannot show it, counts as unreachable too (`findDoubtfulNodes`).
  * Any voter can run steps 2 and 3, and does so if the creator has failed.
  *
  * Step 2 also raises the home's ballots above those of the other data centres. Their tombstones from
@@ -24,7 +22,6 @@ import type { BucketUpdate } from "../../model/ring/bucket-changes.ts";
 import { findBucket } from "../../model/ring/buckets.ts";
 import { consistentBucketsOf } from "../../model/ring/consistent-buckets.ts";
 import { beginCreation, endCreation } from "../../model/ring/pending-buckets.ts";
-import { findMissedRemovals } from "../../model/ring/recent-removals.ts";
 import { removedOwnersOf } from "../../model/ring/removals.ts";
 import type { RingView } from "../../model/ring/ring.ts";
 import { dataBearingMembers, type RingState } from "../../model/ring/ring-state.ts";
@@ -32,13 +29,12 @@ import { type Ballot, ballotAbove, highestBallot, noBallot } from "../../model/v
 import { votersOf } from "../consensus/proposer.ts";
 import type { NodeContext, Propose, RingCallback } from "../node-context.ts";
 import type { Surveys } from "./survey.ts";
+import type { ValueAnswer } from "./value-search.ts";
 
 export interface BucketCreationDeps extends NodeContext {
   now(): Millis;
   /** The default write quorum. */
   readonly w: number;
-  /** Returns the epoch in a member's last heartbeat. */
-  epochOf(node: NodeId): number | undefined;
   readonly propose: Propose;
   readonly surveys: Surveys;
   /** Calls `done` with the faults and missing voters that can block a ring change, if there are any. */
@@ -60,7 +56,7 @@ interface Creation {
 /** Receives the reason why the bucket cannot become consistent, if there is one. */
 type CheckCallback = (refusal: Failed | undefined) => void;
 
-type Answers = ReadonlyMap<NodeId, { readonly hasValue: boolean; readonly promised?: Ballot }>;
+type Answers = ReadonlyMap<NodeId, ValueAnswer>;
 
 const tuning = {
   /** Bounds the wait for a lost message, a slow member, and a sick member without a verdict. */
@@ -169,22 +165,18 @@ export class BucketCreations {
     });
   }
 
-  /** Checks hints before data, so that it finds a hint that is delivered during the check. */
+  /** Checks hints and former partitions before data, so that it finds a value that is delivered during the check. */
   #check(bucket: string, epoch: number, done: CheckCallback): void {
-    const { epochOf, peers, ring, surveys } = this.#deps;
+    const { peers, ring, surveys } = this.#deps;
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
     const members = dataBearingMembers(state);
-    const removedOwners = removedOwnersOf(state).map(({ id }) => id);
+    let hintAnswers: Answers | undefined;
     const checkQuorum = (answers: Answers): Failed | undefined => {
       const silentMembers = members.filter((node) => !answers.has(node));
-      const removed = new Map(removedOwners.map((node) => [node, "its removal has not finished"]));
-      for (const { node, missedBy } of findMissedRemovals(state, silentMembers, epochOf)) {
-        if (removed.has(node)) continue;
-        removed.set(node, `${listNodes(missedBy)} may have missed its removal`);
-      }
-      const silent = [...silentMembers, ...removed.keys()];
-      if (silent.length >= w) return unreachableError(bucket, silent, removed, w);
+      const doubtful = findDoubtfulNodes(state, hintAnswers ?? answers, silentMembers);
+      const silent = [...silentMembers, ...doubtful.keys()];
+      if (silent.length >= w) return unreachableError(bucket, silentMembers, doubtful, w);
       const dc = findSilentDataCentre(ring(), silent, w);
       return dc === undefined ? undefined : silentDataCentreError(bucket, dc);
     };
@@ -210,10 +202,36 @@ export class BucketCreations {
       if (!surveys.ask(this.#deps.now(), question, tuning.surveyMs, onAnswers, nodes, suffices))
         done(failed("OVERLOADED", "too many admin commands are running; try again later"));
     };
-    const askForData = (answers: Answers): void =>
+    const askForData = (answers: Answers): void => {
+      hintAnswers = answers;
       ask("data", [...answers.keys()], fenceFor(ring(), bucket, answers), () => done(undefined));
+    };
     ask("hints", members, undefined, askForData);
   }
+}
+
+/**
+ * Returns the nodes that count as unreachable besides the `silent` members, each with its reason.
+ *
+ * A former member or a rebuilding owner may have acknowledged a write whose other copies are all on
+ * silent members. If no member is silent, the search finds every copy that remains.
+ */
+function findDoubtfulNodes(
+  state: RingState,
+  answers: Answers,
+  silent: readonly NodeId[],
+): ReadonlyMap<NodeId, string> {
+  const reasons = new Map<NodeId, string>();
+  const isAnySilent = silent.length > 0;
+  for (const { node } of isAnySilent ? (state.recentRemovals ?? []) : [])
+    reasons.set(node, "it is a former member whose writes have not been repaired yet");
+  for (const { id } of removedOwnersOf(state)) reasons.set(id, "its removal has not finished");
+  for (const [node, { hasFormerValue, isRebuilding }] of answers) {
+    if (silent.includes(node)) continue;
+    if (hasFormerValue) reasons.set(node, "it is handing over values of the bucket");
+    else if (isRebuilding && isAnySilent) reasons.set(node, "it is rebuilding its data");
+  }
+  return reasons;
 }
 
 /**
@@ -255,20 +273,22 @@ function notEmptyError(bucket: string, node: NodeId, place: "hints" | "data"): F
   return failed("BUCKET_EXISTS", `${problem}, and ${rule}; drop it first, or use another name`);
 }
 
-/** `removed` has the reason why each removed node counts. */
+/** `doubtful` has the reason why each further node counts as unreachable. */
 function unreachableError(
   bucket: string,
-  nodes: readonly NodeId[],
-  removed: ReadonlyMap<NodeId, string>,
+  silent: readonly NodeId[],
+  doubtful: ReadonlyMap<NodeId, string>,
   w: number,
 ): Failed {
   const problem = `cannot check that bucket ${JSON.stringify(bucket)} has no data`;
-  const describe = (node: NodeId): string =>
-    removed.has(node) ? `node ${node} (${removed.get(node)})` : `node ${node}`;
-  const cause = `no reply from ${nodes.map(describe).join(", ")}`;
-  const members = nodes.filter((node) => !removed.has(node));
+  const nodes = [
+    ...silent.map((node) => `node ${node}`),
+    ...doubtful.entries().map(([node, reason]) => `node ${node} (${reason})`),
+  ];
   const step =
-    removed.size > 0 && members.length > 0 ? `, so start or remove ${listNodes(members)}` : "";
-  const remedy = `with w=${w}, at most ${w - 1} may be down${step}`;
+    silent.length > 0 ? `start or remove ${listNodes(silent)}` : "try again when that has ended";
+  const limit = `with w=${w}, at most ${w - 1} may be down`;
+  const remedy = doubtful.size > 0 ? `${limit}, so ${step}` : limit;
+  const cause = `no ${doubtful.size > 0 ? "conclusive " : ""}reply from ${nodes.join(", ")}`;
   return failed("QUORUM_UNAVAILABLE", `${problem}: ${cause}; ${remedy}`);
 }

@@ -6,16 +6,14 @@
 
 import type { ScrubAction, ScrubReport } from "../../model/base/damage.ts";
 import { healthCauses } from "../../model/base/health.ts";
-import type { Millis, NodeId, Partition } from "../../model/base/ids.ts";
+import type { NodeId, Partition } from "../../model/base/ids.ts";
 import { expiresAtMax, keyBytesMax, topLimitMax, valueBytesMax } from "../../model/base/limits.ts";
-import { findBucket, validateBucketName } from "../../model/ring/buckets.ts";
-import type { Ballot } from "../../model/versions/ballots.ts";
+import { validateBucketName } from "../../model/ring/buckets.ts";
 import type { ActivityQuestion, ActivityReport } from "../../protocol/admin/activity.ts";
 import type { WireFailure } from "../../protocol/codec/failure.ts";
 import type { ResultCallback, ResultOf } from "../../protocol/commands.ts";
 import type { RepairTotals } from "../anti-entropy/exchange.ts";
 import type { VoterPosition } from "../consensus/vote.ts";
-import type { Promises } from "../consistent/promises.ts";
 import type { StorageReport } from "../events.ts";
 import {
   type LocalSnapshots,
@@ -64,8 +62,14 @@ import {
 } from "./report.ts";
 import type { PreviousStatus } from "./status.ts";
 import { type TopAnswer, type TopQuestion, type TopReport, unknownPrefixAnswer } from "./top.ts";
+import {
+  searchForValue,
+  type ValueAnswer,
+  type ValueQuestion,
+  type ValueSearchDeps,
+} from "./value-search.ts";
 
-export interface AnswerDeps extends ReportDeps {
+export interface AnswerDeps extends ReportDeps, ValueSearchDeps {
   /**
    * Records the ring generation that `ring force` is about to create. This node may vote in that
    * generation even if it lost its earlier Paxos votes.
@@ -74,14 +78,14 @@ export interface AnswerDeps extends ReportDeps {
   voterPosition(): VoterPosition | undefined;
   gcReport(): GcReport;
   readonly snapshots: Pick<LocalSnapshots, "answer" | "takeCheckpoint">;
-  readonly promises: Pick<Promises, "highest" | "raiseAllAbove">;
+  /** True if this node has no hinted writes left to deliver. */
+  hasNoHints(): boolean;
   /** Runs anti-entropy on the partitions with all live replicas. */
   repair(done: (outcome: RepairTotals) => void, partitions: readonly Partition[]): void;
   /** Replies once this node has the epoch. */
   replyAtEpoch(epoch: number, reply: (answer: { readonly epoch: number }) => void): void;
   /** Runs a command that a node without a vote has passed on. */
   runForPeer(command: PassedCommand, reply: ResultCallback): void;
-  now(): Millis;
   readonly scriptCache?: ScriptSource | undefined;
   readonly keySampler?: { report(question: TopQuestion): TopReport | undefined } | undefined;
 }
@@ -126,19 +130,9 @@ interface QuestionTypes {
   scrub: [{ readonly action: ScrubAction }, ScrubReport];
   buckets: [BucketsQuestion, BucketsReport];
   "bucket-sizes": [BucketSizesQuestion, BucketSizesReport];
-  /**
-   * Looks for an unexpired value of a bucket that became pending in `epoch`. A node in the bucket's home
-   * first promises a ballot above `fence`. `promised` is the node's highest ballot.
-   */
-  "bucket-value": [
-    {
-      readonly bucket: string;
-      readonly epoch: number;
-      readonly place: "hints" | "data";
-      readonly fence?: Ballot | undefined;
-    },
-    { readonly hasValue: boolean; readonly promised?: Ballot },
-  ];
+  "bucket-value": [ValueQuestion, ValueAnswer];
+  /** Whether the node has reached `epoch`, and has no hint, no pending handover and no incomplete replica. */
+  settled: [{ readonly epoch: number }, { readonly isSettled: boolean }];
   activity: [ActivityQuestion, ActivityReport];
   top: [TopQuestion, TopAnswer];
   /** `compact` starts a full compaction before the report. */
@@ -361,22 +355,30 @@ export const questions: {
       place: oneOf("hints", "data"),
       fence: isOptionalBallot,
     }),
-    answer: (deps, { bucket, epoch, place, fence }, reply) =>
+    answer: (deps, question, reply) =>
       // With an older ring, this node could accept a write after it has answered.
-      deps.replyAtEpoch(epoch, (reached) => {
-        if (reached.epoch < epoch) return reply(null);
-        const { promises, effects, self } = deps;
-        const ring = deps.ring();
-        const partitions = ring.heldPartitions();
-        const now = deps.wallTime(deps.now());
-        const work = { kind: "find-value", bucket, place, partitions, now } as const;
-        const findValue = (): void =>
-          effects.store(work, (outcome) => reply({ ...outcome, promised: promises.highest }));
-        const isHome = findBucket(ring.state, bucket)?.consistency?.home === ring.dcOf(self);
-        if (fence !== undefined && isHome) promises.raiseAllAbove(fence, findValue);
-        else findValue();
+      deps.replyAtEpoch(question.epoch, (reached) => {
+        if (reached.epoch < question.epoch) reply(null);
+        else searchForValue(deps, question, (answer) => reply(answer ?? null));
       }),
-    isAnswer: fields({ hasValue: isBoolean, promised: isOptionalBallot }),
+    isAnswer: fields({
+      hasValue: isBoolean,
+      promised: isOptionalBallot,
+      isRebuilding: optional(isBoolean),
+      hasFormerValue: optional(isBoolean),
+    }),
+  },
+  settled: {
+    isValid: fields({ epoch: isNonNegative }),
+    answer: ({ ring, replicaState, hasNoHints, pendingHandovers }, { epoch }, reply) => {
+      const isComplete = (partition: Partition) => replicaState.of(partition) !== "rebuilding";
+      const hasSentAll = hasNoHints() && pendingHandovers().length === 0;
+      reply({
+        isSettled:
+          ring().state.epoch >= epoch && hasSentAll && ring().heldPartitions().every(isComplete),
+      });
+    },
+    isAnswer: fields({ isSettled: isBoolean }),
   },
   activity: {
     isValid: fields({ lastMs: optional(isNonNegative) }),

@@ -3,7 +3,7 @@
  * completion and cleanup of former replicas.
  */
 
-import type { Millis, NodeId } from "../../model/base/ids.ts";
+import type { Millis, NodeId, Partition } from "../../model/base/ids.ts";
 import type { TransferMessage } from "../../protocol/messages.ts";
 import type { CompletenessView, NodeContext, Propose, RebuildView } from "../node-context.ts";
 import {
@@ -97,12 +97,18 @@ export class Rebalancer {
     this.isRetiring = this.#hasHandedEverythingOver();
   }
 
+  /** Returns the partitions that this node does not hold, and whose owners may lack some of its data. */
+  pendingHandovers(): readonly Partition[] {
+    const ring = this.#deps.ring();
+    const isPending = (partition: Partition): boolean =>
+      !ring.holds(partition) && !this.formerOwnerCleanup.isHandedOver(partition);
+    return ring.state.owners.keys().filter(isPending).toArray();
+  }
+
   #hasHandedEverythingOver(): boolean {
     const ring = this.#deps.ring();
     if (ring.selfState !== "leaving" || ring.heldPartitions().length > 0) return false;
     if (this.isRetiring) return true;
-    const isHandedOver = (_: unknown, partition: number): boolean =>
-      this.formerOwnerCleanup.isHandedOver(partition);
-    return this.#deps.hasNoHints() && ring.state.owners.every(isHandedOver);
+    return this.#deps.hasNoHints() && this.pendingHandovers().length === 0;
   }
 }

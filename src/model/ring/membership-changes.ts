@@ -98,7 +98,7 @@ export function finishLeaves(state: RingState, nodes: readonly NodeId[]): RingSt
   const gone = idleLeavingNodes(state).filter((node) => nodes.includes(node));
   if (gone.length === 0) return state;
   const members = state.members.map((one) => (gone.includes(one.id) ? withLeftState(one) : one));
-  return normalizeRing({ ...state, members, epoch: state.epoch + 1 });
+  return withRecentRemovals(state, normalizeRing({ ...state, members, epoch: state.epoch + 1 }));
 }
 
 /**

@@ -1,17 +1,14 @@
 /**
- * The ring lists each removal until every member has installed it. A removed node may still run, and a
- * member that has missed the removal still exchanges writes with it. The two can then form a write quorum,
- * which the creation of a consistent bucket must allow for (admin/bucket-creation.ts). A member that has
- * installed the removal rejects the node.
+ * The ring lists each node that was removed, was replaced or has left, until the remaining members have
+ * been repaired (admin/removal-eraser.ts). A write that such a node acknowledged can have fewer than w
+ * copies on members until then. The node may also still run, and acknowledge further writes together with a
+ * member that has missed the change. The creation of a consistent bucket must allow for both
+ * (admin/bucket-creation.ts).
  */
-import type { NodeId } from "../base/ids.ts";
 import { removalEpochs, supports } from "./features.ts";
 import { dataBearingMembers, type Removal, type RingState } from "./ring-state.ts";
 
-/** Returns the newest epoch that a member is known to have saved. */
-type EpochOf = (node: NodeId) => number | undefined;
-
-/** Returns `next`, with the nodes that were removed or replaced since `before` added to the list. */
+/** Returns `next`, with the nodes that have stopped being members since `before` added to the list. */
 export function withRecentRemovals(before: RingState, next: RingState): RingState {
   const remaining = dataBearingMembers(next);
   const removed = dataBearingMembers(before).filter((node) => !remaining.includes(node));
@@ -20,24 +17,11 @@ export function withRecentRemovals(before: RingState, next: RingState): RingStat
   return { ...next, recentRemovals: [...(before.recentRemovals ?? []), ...added] };
 }
 
-/** Returns the removed nodes that some of the `members` may still accept, and those members. */
-export function findMissedRemovals(
-  { recentRemovals = [] }: RingState,
-  members: readonly NodeId[],
-  epochOf: EpochOf,
-): { readonly node: NodeId; readonly missedBy: readonly NodeId[] }[] {
-  return recentRemovals.flatMap(({ node, epoch }) => {
-    const missedBy = members.filter((member) => (epochOf(member) ?? 0) < epoch);
-    return missedBy.length > 0 ? [{ node, missedBy }] : [];
-  });
-}
-
-/** Returns the next ring without the removals that every member has installed, or `state` if there are none. */
-export function eraseKnownRemovals(state: RingState, epochOf: EpochOf): RingState {
-  const missed = findMissedRemovals(state, dataBearingMembers(state), epochOf);
-  if (missed.length === (state.recentRemovals?.length ?? 0)) return state;
-  const isKnown = ({ node }: Removal): boolean => !missed.some((one) => one.node === node);
-  return { ...withoutRemovals(state, isKnown), epoch: state.epoch + 1 };
+/** Returns the next ring without the removals of epochs up to `epoch`, or `state` if there are none. */
+export function eraseRemovalsThrough(state: RingState, epoch: number): RingState {
+  const isErased = (removal: Removal): boolean => removal.epoch <= epoch;
+  if (!state.recentRemovals?.some(isErased)) return state;
+  return { ...withoutRemovals(state, isErased), epoch: state.epoch + 1 };
 }
 
 export function withoutRemovals(

@@ -125,12 +125,12 @@ export interface RingState {
    * the new owners of an active move. Absent in a cluster's first ring.
    */
   readonly replicaEpochs?: readonly (readonly number[])[];
-  /** The removals and replacements that a member may have missed. Absent if there are none. */
+  /** The former members whose writes may not have been repaired yet. Absent if there are none. */
   readonly recentRemovals?: readonly Removal[];
 }
 
 export interface Removal {
-  /** The node that was removed or replaced. */
+  /** The node that was removed, was replaced or has left. */
   readonly node: NodeId;
   /** The first epoch in which the node is no member. */
   readonly epoch: number;

@@ -169,7 +169,7 @@ export const failureExemptions = {
       return at.conditions
         .ringsDuring(at.call.start, at.call.end)
         .some(({ n, owners, members, recentRemovals = [] }) => {
-          // A removed node counts as silent beside a silent member that may have missed its removal.
+          // Beside a silent member, a former member counts as silent until the cluster has been repaired.
           const removed = silent.size > 0 ? recentRemovals.map(({ node }) => node) : [];
           const counted = [...new Set([...silent, ...removed])];
           const countIn = (dc: string, ids: readonly number[]): number =>

@@ -178,13 +178,102 @@ describe("creating a consistent bucket", () => {
     await cluster.runUntil(() => !cluster.ringOf(1).owners.flat().includes(5));
     const refusal = await cluster.admin(1, "bucket-create", consistent).catch(String);
     expect(await set(cluster, 4, "acknowledged")).toMatchObject({ acks: 2 });
-    expect(refusal).toMatch(/QUORUM_UNAVAILABLE.*node 5 \(node 4 may have missed its removal\)/);
+    expect(refusal).toMatch(/QUORUM_UNAVAILABLE.*node 5 \(it is a former member.*remove node 4/);
     cluster.network.heal();
     await cluster.run(10_000);
     expect(await get(cluster, 1)).toEqual(["acknowledged"]);
   });
 
-  test("ignores a removal that every member has seen, also after a full restart", async () => {
+  describe("while a write of nodes 4 and 5 has not reached the other nodes", () => {
+    /** Starts five nodes, of which 4, 5 and 1 own the key. */
+    async function startFiveNodes(): Promise<SimCluster> {
+      const partition = keyOf("locks", Buffer.from("key")).high >>> 30;
+      const owners = [0, 1, 2, 3].map((one) => (one === partition ? [4, 5, 1] : [1, 2, 3]));
+      const cluster = await startCluster({ nodes: 5, owners });
+      await cluster.run(3_000);
+      return cluster;
+    }
+
+    /** Writes the key while nodes 4 and 5 are cut off. Afterwards, only data cannot leave those two. */
+    async function writeOnTwoNodes(cluster: SimCluster): Promise<void> {
+      cluster.network.partition([4, 5], [1, 2, 3]);
+      expect(await set(cluster, 4, "acknowledged")).toMatchObject({ acks: 2 });
+      cluster.intercept = (from, to, { kind }) =>
+        from > 3 !== to > 3 && /^(write|hints|tree|transfer)/.test(kind);
+      cluster.network.heal();
+    }
+
+    async function expectWriteToSurvive(cluster: SimCluster, refusal: RegExp): Promise<void> {
+      const outcome = await cluster.admin(1, "bucket-create", consistent).catch(String);
+      cluster.intercept = () => false;
+      cluster.network.heal();
+      await cluster.run(20_000);
+      expect(await get(cluster, 1)).toEqual(["acknowledged"]);
+      expect(outcome).toMatch(refusal);
+    }
+
+    test("is refused if node 5 was removed, and node 4 is cut off after it learnt of that", async () => {
+      const cluster = await startFiveNodes();
+      await writeOnTwoNodes(cluster);
+      cluster.destroy(5);
+      await cluster.run(3_000);
+      await cluster.admin(1, "remove", { node: 5, acceptLoss: true });
+      await cluster.run(5_000);
+      expect(cluster.ringOf(4).owners.flat()).not.toContain(5);
+      cluster.network.partition([4], [1, 2, 3]);
+      await expectWriteToSurvive(cluster, /QUORUM_UNAVAILABLE.*node 5 \(it is a former member/);
+      expect(await cluster.runUntil(() => !cluster.ringOf(1).recentRemovals)).toBe(true);
+      cluster.crash(4);
+      await expect(cluster.admin(1, "bucket-create", consistent)).rejects.toThrow("BUCKET_EXISTS");
+    });
+
+    /** Node 4 misses the leave of node 5, and writes to that node before it learns that its partition has moved. */
+    async function writeDuringLeave(): Promise<SimCluster> {
+      const cluster = await startFiveNodes();
+      cluster.network.partition([4], [1, 2, 3, 5]);
+      await cluster.admin(1, "leave", { node: 5 });
+      const hasMoved = (): boolean => !cluster.ringOf(1).owners.flat().includes(5);
+      cluster.intercept = (_, to, { kind }) => to > 3 && kind === "ring" && hasMoved();
+      expect(await cluster.runUntil(hasMoved)).toBe(true);
+      cluster.network.heal();
+      cluster.network.partition([4, 5], [1, 2, 3]);
+      await cluster.runUntil(() => cluster.coreOf(4).peers.isUp(5));
+      await writeOnTwoNodes(cluster);
+      return cluster;
+    }
+
+    test("is refused if node 5 has handed the write over to node 4 and left", async () => {
+      const cluster = await writeDuringLeave();
+      const hasLeft = (): boolean => cluster.ringOf(1).members[4]?.state === "left";
+      expect(await cluster.runUntil(hasLeft)).toBe(true);
+      cluster.network.partition([4, 5], [1, 2, 3]);
+      await expectWriteToSurvive(cluster, /QUORUM_UNAVAILABLE.*node 5 \(it is a former member/);
+    });
+
+    test("is refused if node 5 has yet to hand the write over, and node 4 is cut off", async () => {
+      const cluster = await writeDuringLeave();
+      cluster.network.partition([4], [1, 2, 3, 5]);
+      await cluster.run(3_000);
+      await expectWriteToSurvive(cluster, /QUORUM_UNAVAILABLE.*node 5 \(it is handing over/);
+    });
+
+    test("is refused if node 5 was rolled back, and node 4 is cut off", async () => {
+      const cluster = await startFiveNodes();
+      cluster.crash(5);
+      const image = cluster.imageOf(5);
+      await cluster.restart(5);
+      await cluster.run(3_000);
+      await writeOnTwoNodes(cluster);
+      cluster.network.partition([4], [1, 2, 3, 5]);
+      cluster.crash(5);
+      cluster.restore(5, image);
+      await cluster.restart(5);
+      await cluster.run(5_000);
+      await expectWriteToSurvive(cluster, /QUORUM_UNAVAILABLE.*node 5 \(it is rebuilding/);
+    });
+  });
+
+  test("ignores a removal once the members are repaired, also after a full restart", async () => {
     const cluster = await startCluster({ nodes: 5 });
     cluster.destroy(5);
     await cluster.admin(1, "remove", { node: 5, acceptLoss: true });
