@@ -1,5 +1,6 @@
 /** Converts a key's versions to the JSON that `kvctl versions` shows for each replica. */
 import { withoutLock } from "../../model/versions/locks.ts";
+import { timedValuesOf } from "../../model/versions/ttl-records.ts";
 import { isTombstone, type Versions } from "../../model/versions/versions.ts";
 
 export interface DescribedVersions {
@@ -10,6 +11,7 @@ export interface DescribedVersions {
   readonly siblings: readonly {
     readonly dot: readonly [actor: string, counter: number];
     readonly time: number;
+    /** When reads stop returning the sibling, or 0 for never. Other siblings can change the stored time. */
     readonly expiresAt: number;
     readonly bytes: number;
     /** The first 64 bytes of the value, in hex. */
@@ -25,13 +27,15 @@ const headBytes = 64;
 
 export function describeVersions(stored: Versions): DescribedVersions {
   const versions = withoutLock(stored);
+  const ends = new Map(timedValuesOf(versions.siblings).map((one) => [one.dot, one.expiresAt]));
   return {
     vector: versions.vector.map(({ actor, counter }) => [actor, counter]),
     dots: versions.dots.map(({ actor, counter }) => [actor, counter]),
     siblings: versions.siblings.map(({ dot, time, expiresAt, value, field, role }) => ({
       dot: [dot.actor, dot.counter],
       time,
-      expiresAt,
+      // A TTL record shows the expiry time that it gives to the key.
+      expiresAt: ends.get(dot) ?? expiresAt,
       bytes: value.length,
       head: value.subarray(0, headBytes).toHex(),
       ...(field !== undefined && { field: field.slice(0, headBytes) }),
