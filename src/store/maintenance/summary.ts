@@ -27,7 +27,7 @@ interface Header {
 interface ScanResults {
   readonly gcStats: SavedGcStatistics;
   readonly hints: SavedHintCounts;
-  /** A file of 0.7.0 has none. */
+  /** A file of 0.7.0 lacks this field, so the data must be scanned for locks. */
   readonly locks?: readonly SavedLock[];
   /** By partition, the watermark that the trees and statistics reflect. */
   readonly swept: readonly WatermarkUpdate[];
@@ -82,10 +82,10 @@ export function loadSummary(context: StoreContext): boolean {
   const isKnown = version >= changeLogVersionMin && version <= summaryVersion;
   if (!isKnown || header.partitions !== partitions) return false;
   if (changes !== undefined) context.changes.load(changes);
-  if (scanned === undefined || version !== summaryVersion) return false;
+  if (scanned?.locks === undefined || version !== summaryVersion) return false;
   gcStats.load(scanned.gcStats, context.clock.now());
   hints.load(scanned.hints);
-  context.locks.load(scanned.locks ?? []);
+  context.locks.load(scanned.locks);
   swept.load(scanned.swept);
   for (const partition of scanned.trees) {
     const words = trees.treeOf(partition)!.words();

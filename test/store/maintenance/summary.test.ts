@@ -141,6 +141,16 @@ async function useEarlierLayout(disk: MemoryDisk): Promise<void> {
   const { header, trees } = readSummary(disk);
   header.version = 3;
   header.scanned.gcStats.bucketDigests = undefined;
+  writeSummary(disk, header, trees);
+}
+
+async function omitLocks(disk: MemoryDisk): Promise<void> {
+  const { header, trees } = readSummary(disk);
+  header.scanned.locks = undefined;
+  writeSummary(disk, header, trees);
+}
+
+function writeSummary(disk: MemoryDisk, header: object, trees: Uint8Array): void {
   const json = Buffer.from(JSON.stringify(header));
   const file = Buffer.concat([disk.bytesOf(path).subarray(0, jsonOffset), json, trees]);
   writeU32(file, jsonOffset - 4, json.length);
@@ -234,6 +244,7 @@ test.each<[string, (disk: MemoryDisk) => Promise<unknown>]>([
     },
   ],
   ["a build with another layout has written it", useEarlierLayout],
+  ["0.7.0 has written it, without the locks", omitLocks],
   ...longOnly([
     "it is truncated",
     async (disk) => disk.replace(path, disk.bytesOf(path).slice(0, 3)),
