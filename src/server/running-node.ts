@@ -5,7 +5,13 @@
 
 import { randomBytes } from "node:crypto";
 import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.ts";
-import { performance, queueMicrotask, sleep } from "../../native-free-engine/base/real-timers.ts";
+import {
+  clearTimeout,
+  performance,
+  queueMicrotask,
+  setTimeout,
+  sleep,
+} from "../../native-free-engine/base/real-timers.ts";
 import { readFreeBytes } from "../../native-free-engine/env/free-space.ts";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { removeLockSocketAtExit } from "../../native-free-engine/online-repair.ts";
@@ -16,7 +22,6 @@ import { gcDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, isError, messageOf } from "../errors.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";
 import type { NodeId } from "../model/base/ids.ts";
-import { protocolVersionMax } from "../model/base/protocol-version.ts";
 import { seededRandom } from "../model/base/random.ts";
 import { isSoleMember, type Member, type RingState } from "../model/ring/ring-state.ts";
 import type { Healer } from "../store/healing/healer.ts";
@@ -440,8 +445,10 @@ export class NodeServer implements RunningNode {
   /** Waits for a sole member to switch to the newest protocol, so that its first call can use every feature. */
   async waitForProtocolUpgrade(): Promise<void> {
     if (this.#deps.keepsProtocol || !isSoleMember(this.#ring, this.id)) return;
-    const deadline = performance.now() + protocolUpgradeMsMax;
-    while (this.#ring.protocol < protocolVersionMax && performance.now() < deadline) await sleep(5);
+    const timeout = Promise.withResolvers<void>();
+    const timer = setTimeout(timeout.resolve, protocolUpgradeMsMax);
+    await Promise.race([this.#membershipStatus.upgraded, timeout.promise]);
+    clearTimeout(timer);
   }
 
   /** Waits briefly for peers to see this node, so that /readyz succeeds once startup has ended. */

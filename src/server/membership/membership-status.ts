@@ -3,6 +3,7 @@
  * its connections. The node then fetches the ring from a peer and learns that it was removed.
  */
 import type { NodeId } from "../../model/base/ids.ts";
+import { protocolVersionMax } from "../../model/base/protocol-version.ts";
 import type { Member, RingState } from "../../model/ring/ring-state.ts";
 import type { OutboundAuth } from "../auth/authenticator.ts";
 import { fetchRingReport } from "./ring-report.ts";
@@ -24,10 +25,13 @@ const fetchTimeoutMs = 5_000;
 export class MembershipStatus {
   readonly #joined = Promise.withResolvers<void>();
   readonly #left = Promise.withResolvers<void>();
+  readonly #upgraded = Promise.withResolvers<void>();
   /** Resolves when the node is a member: at once, unless an operator must first commit the join. */
   readonly joined = this.#joined.promise;
   /** Resolves when the node has left the cluster or was removed. */
   readonly left = this.#left.promise;
+  /** Resolves when the cluster uses the newest protocol of this release. */
+  readonly upgraded = this.#upgraded.promise;
   readonly #deps: MembershipStatusDeps;
   #state: Member["state"] = "joining";
   #nextRingFetchAt = 0;
@@ -42,7 +46,8 @@ export class MembershipStatus {
     return this.#state;
   }
 
-  setRing({ members }: RingState): void {
+  setRing({ members, protocol }: RingState): void {
+    if (protocol >= protocolVersionMax) this.#upgraded.resolve();
     this.#members = members;
     const before = this.#state;
     const member = members.find(({ id }) => id === this.#deps.self);
