@@ -42,7 +42,9 @@ export function getCommand(
 export function putCommand(
   key: Key,
   value: Uint8Array | undefined,
-  options: QuorumOptions & Expiry & Pick<PutCommand, "writtenAt" | "readFirst" | "followsExpiry">,
+  options: QuorumOptions &
+    Expiry &
+    Pick<PutCommand, "writtenAt" | "readFirst" | "followsExpiry" | "ttlRecord">,
   attempt: WriteAttempt & Pick<PutCommand, "olderSiblings" | "role">,
 ): PutCommand {
   const { ttlMs, expiresAt } = wireExpiryOf(options);
@@ -57,6 +59,7 @@ export function putCommand(
     writtenAt: options.writtenAt,
     readFirst: options.readFirst,
     followsExpiry: options.followsExpiry,
+    ttlRecord: options.ttlRecord,
     reservationId: attempt.reservationId,
     role: attempt.role,
     sent: attempt.sent,

@@ -18,6 +18,7 @@ import {
 import { isDeduplicated, type Update } from "../model/updates/update.ts";
 import type { Resolve } from "../model/updates/write-id.ts";
 import type { Operation } from "../model/versions/operations.ts";
+import type { TtlRecordRead } from "../model/versions/ttl-records.ts";
 import type { CausalContext, Entry, Sibling, Versions } from "../model/versions/versions.ts";
 import type {
   ClientTime,
@@ -161,6 +162,8 @@ export type WireResult =
       readonly counts?: CountsRead | undefined;
       /** The value's version, in a consistent bucket. */
       readonly version?: string | undefined;
+      /** Set if an `expire` gave the values their expiry time. A put that keeps that time repeats it. */
+      readonly ttlRecord?: TtlRecordRead | undefined;
       /** Set if the value is a log's head that an append has written. */
       readonly logId?: LogId | undefined;
       readonly trace: string | undefined;

@@ -16,6 +16,7 @@ import type { Update } from "../model/updates/update.ts";
 import type { Resolve, WriteId } from "../model/updates/write-id.ts";
 import type { Operation } from "../model/versions/operations.ts";
 import type { PutRole } from "../model/versions/sibling.ts";
+import type { TtlRecordRead } from "../model/versions/ttl-records.ts";
 import type { CausalContext, CounterBase } from "../model/versions/versions.ts";
 
 export type WireCommand = WireRead | WirePut | WireUpdate | WireAtomic | WireAdmin;
@@ -91,6 +92,8 @@ export interface WirePut extends KeyWriteFields {
   readonly role?: PutRole | undefined;
   /** The call gave no TTL. The put repeats the expiry time that it read, or creates the key. */
   readonly followsExpiry?: true | undefined;
+  /** The TTL record that the read returned. Counts only with `followsExpiry`. */
+  readonly ttlRecord?: TtlRecordRead | undefined;
   /** Makes this put a set: the node reads the context with quorum `r`. */
   readonly readFirst?: { readonly r: number | undefined } | undefined;
 }

@@ -17,6 +17,7 @@ import { isPnCounter, readNumber } from "../../model/updates/counter.ts";
 import { jsonCounterTotalOf } from "../../model/updates/counter-total.ts";
 import type { KeyState } from "../../model/updates/update.ts";
 import { areAllEqual } from "../../model/versions/equal-siblings.ts";
+import type { TtlRecordRead } from "../../model/versions/ttl-records.ts";
 import type { SignVersion } from "../../protocol/codec/signed-context.ts";
 import type { PageEntry, ResultOf } from "../../protocol/commands.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
@@ -222,6 +223,10 @@ export function logIdOf(found: Found): LogId | undefined {
   return found instanceof FoundValues ? found.logId : undefined;
 }
 
+export function ttlRecordOf(found: Found): TtlRecordRead | undefined {
+  return found instanceof FoundValues ? found.ttlRecord : undefined;
+}
+
 /** Replaces the values with their total, for `as: "number"`. */
 export function numberFound(found: Found, key: BytesInput): Found<number> {
   const total = totalOf(found, key);
@@ -281,10 +286,11 @@ class FoundValues<V> implements Found<V> {
   readonly #mergedValue: V | undefined;
   readonly #number: NumberVerdict | undefined;
   readonly #logId: LogId | undefined;
+  readonly #ttlRecord: TtlRecordRead | undefined;
 
   constructor(
     fields: Omit<Found, "context" | "value" | "values"> &
-      Pick<ResultOf<"found">, "number" | "logId">,
+      Pick<ResultOf<"found">, "number" | "logId" | "ttlRecord">,
     values: readonly V[],
     context: Context,
     merged: V | undefined,
@@ -300,6 +306,7 @@ class FoundValues<V> implements Found<V> {
     this.#mergedValue = merged;
     this.#number = fields.number;
     this.#logId = fields.logId;
+    this.#ttlRecord = fields.ttlRecord;
     if (merged !== undefined) this.value = merged;
     else if (conflict === undefined) this.value = values[0];
     else Object.defineProperty(this, "value", conflict);
@@ -315,6 +322,10 @@ class FoundValues<V> implements Found<V> {
 
   get logId(): LogId | undefined {
     return this.#logId;
+  }
+
+  get ttlRecord(): TtlRecordRead | undefined {
+    return this.#ttlRecord;
   }
 
   get merged(): V | undefined {

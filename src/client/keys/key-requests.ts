@@ -35,7 +35,10 @@ import type { CallRequest, CallScope } from "../dispatch/call.ts";
 
 /** The options of a write, with the internal ones that `set`, `modify` and `update` use. */
 export type WriteOptions = PutOptions &
-  Pick<PutCommand, "writtenAt" | "readFirst" | "role" | "followsExpiry" | "reservationId"> &
+  Pick<
+    PutCommand,
+    "writtenAt" | "readFirst" | "role" | "followsExpiry" | "ttlRecord" | "reservationId"
+  > &
   Pick<CallRequest, "isOverwrite">;
 
 type UpdateOptions = ReadWriteOptions & Pick<PutCommand, "reservationId">;

@@ -40,7 +40,7 @@ import type { BytesInput, Found, IncrementOptions, Stored } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
 import { checkedContext, checkedValue } from "../convert/input.ts";
 import { conflictError } from "../convert/key-errors.ts";
-import { withDegraded } from "../convert/results.ts";
+import { ttlRecordOf, withDegraded } from "../convert/results.ts";
 import { gSet } from "../crdt/g-set.ts";
 import { orSet } from "../crdt/or-set.ts";
 import { reasonOf } from "../dispatch/call.ts";
@@ -306,8 +306,10 @@ export class ReadThenWrite {
             isOverwrite: true,
           } as const);
     const keepsExpiry = value !== undefined && expiry === undefined && !this.#setsExpiry;
-    const followsExpiry = keepsExpiry || undefined;
-    const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, followsExpiry };
+    const follower = keepsExpiry
+      ? ({ followsExpiry: true, ttlRecord: ttlRecordOf(found) } as const)
+      : undefined;
+    const options = { ...this.#writeOptions(found), ...rank, ttlMs, expiresAt, ...follower };
     return withDegraded(
       await this.#bucketOrSession.put(this.#key, value, options, this.#call),
       found,

@@ -376,6 +376,7 @@ export class UpdatePlanner {
       hasExactBase: this.#mayEdit(key) || undefined,
       role: set && this.#roleOf(set.value, isModify(set), found.stored!),
       followsExpiry: (set && isModify(set) && keepsExpiry(set, readExpiry, time)) || undefined,
+      ttlRecord: found.ttlRecord,
       expiresAt,
       olderSiblings:
         values.length > 1 ? values.slice(0, -1).map((value) => ({ value, expiresAt })) : undefined,

@@ -70,6 +70,8 @@ export function toClientWrite(
   // An `update` that found no value has no context either. It must leave the values and the TTL record
   // that it missed, because they decide when its result expires.
   const replacesAll = isFirstBlindWrite && dropsLosers && expirySource !== "read";
+  // Of siblings with different expiry times, the put may repeat another one than that of the record.
+  const followsRecord = put.followsExpiry && put.ttlRecord?.expiresAt === expiresAt;
   const change = {
     operation,
     time,
@@ -79,6 +81,7 @@ export function toClientWrite(
     counterBase: mayHaveBase ? put.counterBase : undefined,
     role,
     ttlChange: put.ttlChange,
+    ttlRecord: followsRecord && value !== undefined ? put.ttlRecord : undefined,
     expirySource,
     isOwnerDown,
     replacesAll,

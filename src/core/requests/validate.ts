@@ -52,6 +52,7 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
         (command.olderSiblings ? validateSibling : validateValue)(command.value) ??
         validateTtl(command.ttlMs) ??
         validateExpiry(command.expiresAt) ??
+        validateExpiry(command.ttlRecord?.version) ??
         validateSiblings(command.olderSiblings)
       );
     case "update":

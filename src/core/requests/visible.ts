@@ -28,7 +28,11 @@ import {
 } from "../../model/versions/lifetimes.ts";
 import { withoutLock } from "../../model/versions/locks.ts";
 import { holdsValue, isField, isSimple, withoutFields } from "../../model/versions/sibling.ts";
-import { withoutTtlRecords, withTtlApplied } from "../../model/versions/ttl-records.ts";
+import {
+  ttlRecordReadFrom,
+  withoutTtlRecords,
+  withTtlApplied,
+} from "../../model/versions/ttl-records.ts";
 import { counterOf } from "../../model/versions/vector.ts";
 import {
   compareDots,
@@ -148,6 +152,7 @@ export function toFoundResult(
     expiries,
     number,
     counts: countsReadFrom(counted),
+    ttlRecord: ttlRecordReadFrom(versions.siblings, visible),
     trace,
     stored: options.wantsStored ? { versions, visible, counted, isFromOwner } : undefined,
   };

@@ -26,7 +26,13 @@
  * it, and a write stores the applied times before it supersedes the record.
  */
 import type { Millis } from "../base/ids.ts";
-import { expiryVersionOf, sinceFor, sinceOf, withEffectiveExpiry } from "./lifetimes.ts";
+import {
+  expiryVersionOf,
+  latestExpiryVersionOf,
+  sinceFor,
+  sinceOf,
+  withEffectiveExpiry,
+} from "./lifetimes.ts";
 import {
   type Dot,
   holdsValue,
@@ -45,6 +51,11 @@ export interface TtlChange {
   readonly version: Millis;
   /** The record does not govern a value that had expired by this time. */
   readonly since: Millis;
+}
+
+/** A TTL record as a read returns it, for the put of a follower (missed-ttl-record.ts). */
+export interface TtlRecordRead extends TtlChange {
+  readonly dot: Dot;
 }
 
 const noBytes = new Uint8Array(0);
@@ -79,6 +90,18 @@ export function newestTtlRecordOf(siblings: readonly Sibling[]): Sibling | undef
     if (newest === undefined || isNewerRecord(one, newest)) newest = one;
   }
   return newest;
+}
+
+/** Returns the newest record, if the unexpired siblings `visible` have its expiry time and no later one. */
+export function ttlRecordReadFrom(
+  stored: readonly Sibling[],
+  visible: readonly Sibling[],
+): TtlRecordRead | undefined {
+  const record = newestTtlRecordOf(stored);
+  if (record === undefined) return undefined;
+  const version = expiryVersionOf(record);
+  if (latestExpiryVersionOf(visible) !== version) return undefined;
+  return { dot: record.dot, expiresAt: record.expiresAt, version, since: sinceOf(record) };
 }
 
 function isNewerRecord(a: Sibling, b: Sibling): boolean {

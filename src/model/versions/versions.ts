@@ -44,6 +44,7 @@ import {
   newestTtlRecordOf,
   newTtlRecord,
   type TtlChange,
+  type TtlRecordRead,
   timedValuesOf,
   withoutTtlRecords,
   withTtlApplied,
@@ -94,6 +95,8 @@ export interface Change {
   readonly role?: SiblingRole | undefined;
   /** Set for an `expire`, which has no value and leaves a TTL record. */
   readonly ttlChange?: TtlChange | undefined;
+  /** The TTL record whose expiry time a follower has read and repeats (missed-ttl-record.ts). */
+  readonly ttlRecord?: TtlRecordRead | undefined;
   /** Where `expiresAt` comes from. Set if the new sibling must store its version (lifetimes.ts). */
   readonly expirySource?: "call" | "read" | undefined;
   /** Keep the key's operation IDs longer: an owner is down and may resend old writes later. */
@@ -390,8 +393,10 @@ function expiryFieldsOf(
   // A creation with a TTL needs a version too, to outrank an earlier creation that gave none.
   if (expirySource === "call" && repeated.length === 0 && (live.length > 0 || expiresAt !== 0))
     return { expirySetAt: Math.max(writtenAt, latestExpiryVersionOf(stored) + 1) };
+  // This replica may lack the values that the write has read.
+  const readVersion = change.ttlRecord?.version ?? 0;
   return {
-    expirySetAt: latestExpiryVersionOf(repeated) || undefined,
+    expirySetAt: Math.max(latestExpiryVersionOf(repeated), readVersion) || undefined,
     followsExpiry: expirySource === "read" || undefined,
   };
 }

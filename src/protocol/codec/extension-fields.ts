@@ -108,6 +108,13 @@ const digestPage = struct({ from: hash, before: optional(hash, "end flag"), limi
 const reservation = struct({ id: varint, durationMs: varint, ageMs: varint });
 const olderSibling = struct({ expiresAt: varint, value: block });
 
+const ttlRecord = struct({
+  dot: struct({ actor, counter: varint }),
+  expiresAt: varint,
+  version: varint,
+  since: varint,
+});
+
 const operationIds = list(retriedOperation, 5, repeatedOperationsMax);
 
 const numberVerdict: Codec<NumberVerdict> = {
@@ -331,6 +338,8 @@ export const extensionFields: readonly Field[] = [
     read: (r, expire) => Object.assign(expire, { expiresAt: r.varint() }),
   }),
   property(131, result("found"), "logId", logIdCodec),
+  property(133, result("found"), "ttlRecord", ttlRecord),
+  property(133, put, "ttlRecord", ttlRecord),
   property(181, ring, "recentRemovals", recentRemovals),
 ];
 

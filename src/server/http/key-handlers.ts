@@ -97,12 +97,14 @@ export async function writeKey(request: AuthenticatedRequest, query: Query): Pro
   const { ttlMs, expiresAt } = expiryIn(query);
   // A DELETE also waits for its body, so that a truncated request has no effect.
   const body = await request.readBody();
+  const kept = query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : undefined;
   const write = {
     key,
     value: isDelete ? undefined : body,
     ttlMs,
-    expiresAt: query.keepTtl ? await readKeptExpiry(operations, key, condition, query) : expiresAt,
+    expiresAt: kept ? kept.expiresAt : expiresAt,
     followsExpiry: query.keepTtl || undefined,
+    ttlRecord: kept?.ttlRecord,
     context,
     isBlind: query.blind,
     condition,

@@ -10,7 +10,7 @@ import { reservationMsMax } from "../../model/base/limits.ts";
 import { readDigestOf } from "../../model/updates/read-digest.ts";
 import type { Condition } from "../../model/updates/update.ts";
 import type { Reservation } from "../../protocol/commands.ts";
-import type { Operations, Patch } from "../requests/operations.ts";
+import type { Operations, Patch, Write } from "../requests/operations.ts";
 import { type Query, reservationIdMax } from "./parameters.ts";
 import { hasPreconditions } from "./preconditions.ts";
 import { quote } from "./responses.ts";
@@ -84,18 +84,18 @@ export function checkMayKeepTtl(
   throw invalidArgument(`keepTtl=true needs the result of a read; ${remedy}`);
 }
 
-/** Returns the key's expiry time, or undefined if it is absent and the write's condition decides. */
+/** Returns the key's expiry time and its TTL record. The time is undefined if the key is absent and the write's condition decides. */
 export async function readKeptExpiry(
   operations: Operations,
   { bucket, bytes }: Key,
   condition: Condition | undefined,
   query: Query,
-): Promise<number | undefined> {
+): Promise<Pick<Write, "expiresAt" | "ttlRecord">> {
   const { result, expiresAt } = await operations.get(bucket, bytes, query);
   // This read may differ from that of the key's owner, which checks the digest again.
   if (condition?.kind === "unchanged" && condition.digest !== readDigestOf(result))
     throw keyChanged();
   if (expiresAt !== undefined || condition !== undefined || operations.isConsistent(bucket))
-    return expiresAt;
+    return { expiresAt, ttlRecord: result.ttlRecord };
   throw new ClusterError("PRECONDITION_FAILED", "the key has no expiry to keep; pass ttlMs");
 }

@@ -127,7 +127,7 @@ export function withoutContext(result: ResultWithContext): Result {
     const { acks, degraded, count } = result;
     return { kind, context, fastest, acks, degraded, version, count, trace };
   }
-  const { values, degraded, written, expiries, number, logId } = result;
+  const { values, degraded, written, expiries, number, ttlRecord, logId } = result;
   return {
     kind,
     values,
@@ -138,6 +138,7 @@ export function withoutContext(result: ResultWithContext): Result {
     expiries,
     number,
     version,
+    ttlRecord,
     logId,
     trace,
   };

@@ -67,6 +67,8 @@ export interface Write {
   readonly expiresAt?: number | undefined;
   /** `expiresAt` repeats the expiry time that the caller read. */
   readonly followsExpiry?: true | undefined;
+  /** The TTL record that gave the key that expiry time. */
+  readonly ttlRecord?: PutCommand["ttlRecord"];
   /** The signed context of a read, or empty for that of an unwritten key. */
   readonly context?: Uint8Array | undefined;
   /** Write without reading first. Excludes `context`. */
@@ -483,9 +485,10 @@ function putOf(
   attempt: WriteAttempt,
   readFirst?: PutCommand["readFirst"],
 ): PutCommand {
-  const { key, value, followsExpiry } = write;
+  const { key, value, followsExpiry, ttlRecord } = write;
   const { ttlMs, expiresAt } = expiryOfWrite(write);
-  return putCommand(key, value, { w, strict, ttlMs, expiresAt, followsExpiry, readFirst }, attempt);
+  const options = { w, strict, ttlMs, expiresAt, followsExpiry, ttlRecord, readFirst };
+  return putCommand(key, value, options, attempt);
 }
 
 function redisAtomicCommand(

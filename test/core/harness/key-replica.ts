@@ -6,6 +6,9 @@ import { readNumber } from "../../../src/model/updates/counter.ts";
 import { baseOfOverwrite } from "../../../src/model/updates/counter-base.ts";
 import { CounterWriters } from "../../../src/model/updates/counter-writers.ts";
 import { applyEdit } from "../../../src/model/versions/edit.ts";
+import { emptyWatermark } from "../../../src/model/versions/gc-watermark.ts";
+import { withMissedTtlRecord } from "../../../src/model/versions/missed-ttl-record.ts";
+import { ttlRecordReadFrom } from "../../../src/model/versions/ttl-records.ts";
 import { applyWrite, contextOf, merge, noVersions } from "../../../src/model/versions/versions.ts";
 import { WireReader } from "../../../src/protocol/codec/reader.ts";
 import { readVersions, writeVersions } from "../../../src/protocol/codec/versions.ts";
@@ -106,17 +109,22 @@ class KeyReplica {
     this.#store(applyWrite(this.versions, context, this.#nextDot(), change).versions);
   }
 
-  /** Reads the key as an `update` without a TTL does. The returned function writes its result. */
+  /** Reads the key as an `update` without a TTL does. The returned function writes its result at a replica. */
   startUpdate(text) {
     const context = contextOf(this.versions);
     const times = this.view.values.map(({ expiresAt }) => expiresAt);
     const expiresAt = times.includes(0) ? 0 : Math.max(0, ...times);
-    return () => {
+    const ttlRecord = ttlRecordReadFrom(this.versions.siblings, this.view.visible);
+    return (coordinator = this) => {
       const time = epoch + ++this.clock.now;
       const value = Buffer.from(text);
       const operation = this.newOperation();
       const change = { operation, time, expiresAt, value, expirySource: "read" };
-      this.#store(applyWrite(this.versions, context, this.#nextDot(), change).versions);
+      if (ttlRecord?.expiresAt === expiresAt) change.ttlRecord = ttlRecord;
+      const nextDot = () => coordinator.#nextDot();
+      const { versions } = coordinator;
+      const current = withMissedTtlRecord(versions, context, change, emptyWatermark, nextDot);
+      coordinator.#store(applyWrite(current, context, nextDot(), change).versions);
     };
   }
 

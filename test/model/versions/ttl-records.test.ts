@@ -6,6 +6,7 @@ import { keyOf } from "../../../src/model/base/key.ts";
 import { digestOf } from "../../../src/model/versions/digest.ts";
 import { applyWatermark } from "../../../src/model/versions/gc-watermark.ts";
 import { mergeLww } from "../../../src/model/versions/lww-merge.ts";
+import { ttlRecordReadFrom } from "../../../src/model/versions/ttl-records.ts";
 import { isTombstone, merge, noVersions } from "../../../src/model/versions/versions.ts";
 import { BucketCounts } from "../../../src/store/state/bucket-counts.ts";
 import { replicasOf, synchronize } from "../../core/harness/key-replica.ts";
@@ -83,6 +84,50 @@ test("an expire applies to an update that arrives after a later update has read 
   finish();
   clock.now = 2_000;
   expect(a.texts).toEqual(["fast", "slow"]);
+});
+
+describe.each([
+  ["has only the old value", (lagging, _a, old) => (lagging.versions = old)],
+  ["has nothing", () => {}],
+  [
+    "has the record, but a delete in place of the value",
+    (lagging, a, old) => {
+      lagging.versions = old;
+      lagging.write(undefined);
+      lagging.receive(a);
+    },
+  ],
+])("if an update has read the record, and its coordinator %s,", (_name, prepare) => {
+  test.each([
+    [1_000, 0, ["slow", "fast"]],
+    [0, 1_000, []],
+  ])(
+    "a change of the TTL from %i ms to %i ms applies to a slower update",
+    (before, after, left) => {
+      const { replicas, clock } = replicasOf(2);
+      const [a, lagging] = replicas;
+      setFor(before)(a);
+      const old = a.versions;
+      const finishSlow = a.startUpdate("slow");
+      a.expire(after);
+      prepare(lagging, a, old);
+      a.startUpdate("fast")(lagging);
+      synchronize(replicas);
+      finishSlow();
+      clock.now = 2_000;
+      expect(a.texts).toEqual(left);
+    },
+  );
+});
+
+test("a read returns no record after a set has given the key another TTL", () => {
+  const { a, b, heal } = twoSides(setFor(1_000));
+  const recordOf = ({ versions, view }) => ttlRecordReadFrom(versions.siblings, view.visible);
+  a.expire(0);
+  expect(recordOf(a)).toMatchObject({ expiresAt: 0 });
+  b.write("set", "overwrite", 5_000);
+  heal();
+  expect(recordOf(a)).toBeUndefined();
 });
 
 test("a sliding TTL applies to an update whose own TTL ended during the partition", () => {
