@@ -16,7 +16,7 @@ import { changeBucketHint, isRedisBucket } from "./bucket-kinds.ts";
 import { repeatIfUnknown, usableHome } from "./consistent-buckets.ts";
 import { toDecimalCounter } from "./counters.ts";
 import type { BucketSettingsLine, EntryLine, InvalidLine } from "./entry-lines.ts";
-import { hasNewerEntries, unrepairedHeadOf } from "./log-heads.ts";
+import { hasNewerEntries, ImportedLogs, unrepairedHeadOf } from "./log-heads.ts";
 import { SetBatcher } from "./set-batcher.ts";
 
 const putsInFlightDefault = 256;
@@ -66,6 +66,7 @@ export class ClusterWriter {
   readonly #options: WriterOptions;
   readonly #sets: SetBatcher;
   readonly #lastPutByKey = new Map<string, Promise<void>>();
+  readonly #logs = new ImportedLogs();
   #buckets: Promise<ReadonlyMap<string, BucketRecord>> | undefined;
   /** The result of `#buckets`, once it has arrived. */
   #knownBuckets: ReadonlyMap<string, BucketRecord> | undefined;
@@ -130,7 +131,11 @@ export class ClusterWriter {
     const bucket = this.onlyBucket ?? put.bucket ?? "";
     const name = `${bucket}\0${toMapKey(put.key)}`;
     const bytes = totalBytes(valuesOf(put));
-    const before = this.#lastPutByKey.get(name);
+    const headName = this.#logs.add(name, bucket, put.key);
+    // An entry waits for its log's head. An append could otherwise take the number of a later entry of the input.
+    const before =
+      this.#lastPutByKey.get(name) ??
+      (headName === undefined ? undefined : this.#lastPutByKey.get(headName));
     this.#putsInFlight += 1;
     this.#bytesInFlight += bytes;
     const done = (error: unknown): void => {
@@ -159,7 +164,7 @@ export class ClusterWriter {
             done,
           });
     this.#lastPutByKey.set(name, ended);
-    return this.#isFull || this.#failure !== undefined;
+    return this.#isFull || this.#logs.isFull || this.#failure !== undefined;
   }
 
   /** Starts a delete, and returns as `add` does. An entry whose value has expired deletes the current values. */
@@ -178,6 +183,7 @@ export class ClusterWriter {
 
   /** Waits until another put may start. Rejects if an earlier put failed. */
   async waitForCapacity(): Promise<void> {
+    if (this.#logs.isFull) await this.finish();
     while (this.#isFull) {
       await new Promise<void>((resolve) => {
         this.#wakeCapacityWaiter = resolve;
@@ -189,6 +195,8 @@ export class ClusterWriter {
   async finish(): Promise<void> {
     await Promise.all(this.#lastPutByKey.values());
     if (this.#failure !== undefined) throw this.#failure.error;
+    const isConsistent = (name: string): boolean => !!this.#knownBuckets?.get(name)?.consistent;
+    await this.#logs.rewriteHeads(this.#client, isConsistent, this.#options.signal);
   }
 
   get #isFull(): boolean {

@@ -5,7 +5,8 @@
  *
  * A head without a log ID may have been lowered, so the reader first searches for the highest entry, and reads
  * up to that one. A log can also be deleted and written again between two pages. So the reader gets the head
- * again before it yields a later page, and fails if the ID has changed.
+ * again before it yields a later page, and fails if the ID has changed. It compares a head without an ID by its
+ * version.
  */
 
 import { sleep } from "../../native-free-engine/base/real-timers.ts";
@@ -14,14 +15,16 @@ import { ClusterError, invalidArgument, isClusterError, throwIfFailed } from "..
 import { backoffMs, withJitter } from "../model/base/backoff.ts";
 import type { LogId } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
-import { type KeyRange, rangeAfter } from "../model/base/key-range.ts";
+import type { KeyRange } from "../model/base/key-range.ts";
 import { notConsistent } from "../model/ring/buckets.ts";
 import {
   checkLogName,
   entriesAbove,
+  entriesAfterKey,
   entriesBetween,
   entryNumberOf,
   lastNumberOf,
+  nonceAfter,
 } from "../model/updates/append.ts";
 import type { PageEntry, ResultOf } from "../protocol/commands.ts";
 import { permanentCodes } from "../watch/watch-feed.ts";
@@ -67,7 +70,14 @@ export interface LogState {
   readonly id: LogId | undefined;
   /** The number after which the next append continues. */
   readonly last: number;
+  /**
+   * The version of a head without an ID. Undefined if the log is empty, or if the reader began before the
+   * cluster stored log IDs, because appends then change the version and store no ID.
+   */
+  readonly version?: string | undefined;
 }
+
+const emptyLog: LogState = { id: undefined, last: 0 };
 
 /** The errors that end a follower, besides those that end a watch. */
 const finalCodes: ReadonlySet<string> = new Set([
@@ -141,7 +151,9 @@ export async function readLogState(
   after: number,
   seen: LogState | undefined,
 ): Promise<LogState> {
-  const state = await findLastEntry(source, await getHeadOf(source, seen), seen);
+  // A follower that has read no entry can continue in any log, such as the one that an import is writing.
+  const expected = seen?.version !== undefined && after === 0 ? emptyLog : seen;
+  const state = await findLastEntry(source, await getHeadOf(source, expected), expected);
   if (state.last >= after) return state;
   const problem = `the reader is after entry ${after}, but the log's head is at ${state.last}`;
   const cause = "the log was deleted or restored, or the position is of another log";
@@ -165,13 +177,15 @@ async function findLastEntry(
   const { values, logId: id } = head;
   const last = checkedLastNumber(values);
   if (id !== undefined || values.length === 0 || !source.hasLogIds()) return { id, last };
+  const beganWithoutIds = seen !== undefined && seen.last > 0 && seen.version === undefined;
+  const version = beganWithoutIds ? undefined : head.version;
   for await (const [highest] of scanEntries(source, entriesAbove(source.head, last), true, 1)) {
     // The entry may be that of a concurrent append, which has also stored an ID.
     const later = await getHeadOf(source, seen);
-    if (later.version === head.version) return { id, last: highest!.number };
+    if (later.version === head.version) return { id, last: highest!.number, version };
     return findLastEntry(source, later, seen);
   }
-  return { id, last };
+  return last === 0 ? emptyLog : { id, last, version };
 }
 
 export function isSameLogId(a: LogId | undefined, b: LogId | undefined): boolean {
@@ -187,11 +201,17 @@ async function getHeadOf(source: LogSource, seen: LogState | undefined): Promise
       isClusterError(error, "INVALID_ARGUMENT") || isClusterError(error, "BUCKET_UNKNOWN");
     throw isDropped ? changedLogError() : error;
   });
-  const { logId } = head;
-  // A head without an ID gets one with the next append. That is the same log unless it uses a number again.
-  if (isSameLogId(seen.id, logId) || (seen.id === undefined && logId!.first > seen.last))
-    return head;
+  if (isHeadOf(seen, head)) return head;
   throw changedLogError();
+}
+
+function isHeadOf(seen: LogState, { logId, version }: StoredHead): boolean {
+  if (seen.id !== undefined) return isSameLogId(seen.id, logId);
+  if (logId === undefined) return seen.version === undefined || seen.version === version;
+  // An append has stored an ID. The log is another one if the head was written before that append, or if
+  // the append has used a number again.
+  const followsSeenHead = seen.version === undefined || logId.nonce === nonceAfter(seen.version);
+  return followsSeenHead && logId.first > seen.last;
 }
 
 function changedLogError(): ClusterError {
@@ -261,7 +281,7 @@ export async function* scanEntries(
     for await (const { entries } of scan(range, reverse, scanLimit)) {
       if (entries.length === 0) continue;
       scannedCount += entries.length;
-      range = rangeAfter(range, entries.at(-1)!.key.bytes, reverse);
+      range = entriesAfterKey(head, range, entries.at(-1)!.key, reverse);
       const found = logEntriesIn(head, entries).slice(0, remaining);
       remaining -= found.length;
       if (found.length > 0) yield found;

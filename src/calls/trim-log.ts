@@ -95,7 +95,7 @@ export async function planTrim(log: LogStore, upTo: number): Promise<TrimPlan> {
  */
 async function raiseLoweredHead(log: LogStore, head: StoredKey, upTo: number): Promise<StoredKey> {
   const last = checkedLastNumber(head.values);
-  const [highest] = await listEntries(log, last, paddedNumberMax, { reverse: true, limit: 1 });
+  const highest = await highestEntryAbove(log, last);
   if (highest === undefined) return head;
   if (head.version === undefined) {
     const remedy =
@@ -136,8 +136,9 @@ async function isSameLog(log: LogStore, { head: first, highest }: TrimPlan): Pro
 }
 
 /**
- * Deletes the entries, and then the head if no append has changed it meanwhile. An interrupted call thus leaves
- * a log that works. Returns the number of deleted entries.
+ * Deletes the entries that exist at its start, and then the head if that is unchanged. An interrupted call thus
+ * leaves a log that works. If other clients append meanwhile, their entries and the head stay, so that the call
+ * ends at any rate of appends. Returns the number of deleted entries.
  */
 export function deleteLog(log: LogStore): Promise<number> {
   const deleter = new EntryDeleter(log);
@@ -145,15 +146,17 @@ export function deleteLog(log: LogStore): Promise<number> {
     let repeatsUntil: number | undefined;
     do {
       const { values, version } = await log.read(log.head);
-      await deleter.deleteUpTo(Math.max(checkedLastNumber(values), paddedNumberMax));
+      const last = checkedLastNumber(values);
+      const upTo = (await highestEntryAbove(log, last))?.number ?? last;
+      await deleter.deleteUpTo(upTo);
       const isDeleted =
         version === undefined
           ? (await log.read(log.head)).version === undefined
           : await deleter.deleteKey(log.head, version);
-      if (isDeleted) return;
+      if (isDeleted || (await highestEntryAbove(log, upTo)) !== undefined) return;
       repeatsUntil ??= performance.now() + log.timeoutMs;
     } while (performance.now() < repeatsUntil);
-    throw new ClusterError("CONFLICT", "other clients keep appending to the log, and must stop");
+    throw new ClusterError("CONFLICT", "other clients keep writing the log's head, and must stop");
   });
 }
 
@@ -181,7 +184,7 @@ class EntryDeleter {
 
   /** `mayDelete` runs between the listing of each page and its deletes. */
   async deleteUpTo(upTo: number, mayDelete?: () => Promise<boolean>): Promise<void> {
-    for (let after = 0, attempts = 0; after < upTo;) {
+    for (let after = 0, previousAfter = 0, attempts = 0; after < upTo;) {
       const page = await listEntries(this.#log, after, upTo, { limit: entriesPerPage });
       if (page.length === 0) return;
       // After a refusal, the page is listed again: a concurrent trim or delete may be emptying it.
@@ -190,12 +193,23 @@ class EntryDeleter {
       attempts = count > 0 ? 0 : attempts + 1;
       if (count === page.length) {
         if (count < entriesPerPage) return;
-        after = page.at(-1)!.number;
+        const end = page.at(-1)!.number;
+        await this.#unindex(previousAfter, end);
+        [previousAfter, after] = [after, end];
       } else if (attempts === pageAttemptsMax) {
         if (!isAllowed) throw replacedLogError();
         throw new ClusterError("CONFLICT", `other writes keep changing entry ${page[0]!.number}`);
       }
     }
+  }
+
+  /**
+   * Lists deleted entries once more. In a cluster, a tombstone stays in the key index until a scan has found it on
+   * a majority (core/pages/unindexed-deletes.ts). The next append's search would otherwise read all of them.
+   * The caller passes its last two pages, because a replica keeps a tombstone that it has not synced yet.
+   */
+  async #unindex(after: number, upTo: number): Promise<void> {
+    await listEntries(this.#log, after, upTo, { limit: entriesPerPage });
   }
 
   /** Returns the number of entries that still had their listed versions. Waits for a failed batch to end. */
@@ -228,6 +242,10 @@ class EntryDeleter {
 function replacedLogError(): ClusterError {
   const problem = "the log was deleted, restored or edited during the trim";
   return new ClusterError("RANGE_INVALID", `${problem}; read it, and choose upTo again`);
+}
+
+async function highestEntryAbove(log: LogStore, last: number): Promise<ListedEntry | undefined> {
+  return (await listEntries(log, last, paddedNumberMax, { reverse: true, limit: 1 }))[0];
 }
 
 /** Returns the first entries with numbers above `after` and at most `upTo`. It keeps none of their values. */

@@ -355,10 +355,11 @@ export interface Bucket<V = Uint8Array<ArrayBuffer>, K = Uint8Array<ArrayBuffer>
   trimLog(log: BytesInput, options: TrimLogOptions): Promise<number>;
   /**
    * Deletes all entries of a log and then its head, and returns the number of deleted entries. The next
-   * append gets the number 1. It also deletes the entries of a log whose head is gone.
+   * append gets the number 1. It also deletes the entries of a log whose head is gone. If other clients
+   * append during the call, their entries and the head can stay, and the numbers then continue.
    *
    * Rejects with WRONG_TYPE if the key `log` is not a log's head, and with CONFLICT if other clients keep
-   * appending until the timeout. After an error with `applied: "maybe"`, call it again to finish.
+   * overwriting the head until the timeout. After an error with `applied: "maybe"`, call it again to finish.
    */
   deleteLog(log: BytesInput, options?: AtomicOptions): Promise<number>;
   putSiblings<T = unknown, E extends ValueEncoding = EncodingFor<T>>(

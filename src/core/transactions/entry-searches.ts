@@ -7,10 +7,10 @@
 import type { Failed } from "../../model/base/failure.ts";
 import type { Millis } from "../../model/base/ids.ts";
 import { toMapKey } from "../../model/base/key.ts";
-import { type KeyRange, rangeAfter } from "../../model/base/key-range.ts";
+import type { KeyRange } from "../../model/base/key-range.ts";
 import { deadlineMsMin, pageKeysMax } from "../../model/base/limits.ts";
 import { peerTimeoutMs, stepRetryMs } from "../../model/base/timeouts.ts";
-import { entriesAbove, entryNumberOf } from "../../model/updates/append.ts";
+import { entriesAbove, entriesAfterKey, entryNumberOf } from "../../model/updates/append.ts";
 import type { CommandOf, ResultOf } from "../../protocol/commands.ts";
 import type { WaitSample } from "../requests/waits.ts";
 import type { SearchRequest } from "./log-heads.ts";
@@ -120,7 +120,7 @@ export class EntrySearches {
       return;
     }
     // The range also has other keys, such as `outbox/0000000000000042/likes`.
-    search.range = rangeAfter(search.range, next.bytes, true);
+    search.range = entriesAfterKey(search.head, search.range, next, true);
     search.limit = Math.min(8 * search.limit, pageKeysMax);
     this.#readPage(search);
   }

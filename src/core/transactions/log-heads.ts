@@ -15,7 +15,7 @@
 import type { LogId } from "../../model/base/ids.ts";
 import { type Key, toMapKey } from "../../model/base/key.ts";
 import type { Random } from "../../model/base/random.ts";
-import { isAppend, lastNumberOf, missingHead } from "../../model/updates/append.ts";
+import { isAppend, lastNumberOf, missingHead, nonceAfter } from "../../model/updates/append.ts";
 import { encodeDecimal } from "../../model/updates/counter.ts";
 import type { LockedKey } from "../../model/updates/transaction-step.ts";
 import type { Attempt } from "./attempt.ts";
@@ -74,8 +74,9 @@ function applyResult(attempt: Attempt, name: string, result: SearchResult, rando
   const { state } = key;
   const { highest } = result;
   if (!holds(result, key) || state === missingHead || attempt.raisedHeads?.has(name)) return;
-  const idAfter = (last: number): LogId =>
-    state.logId ?? { nonce: random.below(2 ** 32), first: last + 1 };
+  const newNonce = (): number =>
+    state.values.length === 0 ? random.below(2 ** 32) : nonceAfter(key.revision);
+  const idAfter = (last: number): LogId => state.logId ?? { nonce: newNonce(), first: last + 1 };
   if (highest === undefined) {
     const last = lastNumberOf(state.values);
     if (typeof last === "number")

@@ -38,7 +38,7 @@ export type CallerId = number;
 
 /** Distinguishes a log from earlier logs of the same name. It is stored with the head (updates/append.ts). */
 export interface LogId {
-  /** A random 32-bit number. */
+  /** A 32-bit number: random for a new head, and otherwise a hash of the version of the head without an ID. */
   readonly nonce: number;
   /** The number of the first entry that is appended under this ID. */
   readonly first: number;

@@ -48,7 +48,7 @@ export function hasPrefix(bytes: Uint8Array, prefix: Uint8Array): boolean {
   return true;
 }
 
-function intersect(a: KeyRange, b: KeyRange): KeyRange {
+export function intersect(a: KeyRange, b: KeyRange): KeyRange {
   return {
     gte: compare(a.gte, b.gte) > 0 ? a.gte : b.gte,
     lt: b.lt === undefined || (a.lt !== undefined && compare(a.lt, b.lt) < 0) ? a.lt : b.lt,

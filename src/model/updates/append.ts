@@ -14,8 +14,9 @@
 import { type Failed, failed } from "../base/failure.ts";
 import type { Millis } from "../base/ids.ts";
 import { type Key, keyOf, toMapKey } from "../base/key.ts";
-import { type KeyRange, keyRangeOf } from "../base/key-range.ts";
+import { intersect, type KeyRange, keyRangeOf, rangeAfter } from "../base/key-range.ts";
 import { entrySuffixBytes, keyBytesMax } from "../base/limits.ts";
+import { md5First64 } from "../base/md5.ts";
 import { encodeDecimal, numberOf, parseDecimal } from "./counter.ts";
 import { applyUpdate, type KeyState, type Update, type UpdateContext } from "./update.ts";
 
@@ -92,6 +93,38 @@ export function entriesBetween(head: Key, after: number, upTo: number): KeyRange
 export function entryNumberOf({ bytes: { length } }: Key, { bytes }: Key): number | undefined {
   const isEntry = bytes.length === length + entrySuffixBytes;
   return isEntry ? parseDecimal(bytes.subarray(length + 1)) : undefined;
+}
+
+/**
+ * Returns the part of a range of entries that a scan still needs after it has passed `key`. It omits the other
+ * keys up to the next possible entry. After `outbox/01HX5`, for example, a reverse scan continues at
+ * `outbox/0199999999999999`, and so skips all keys with a ULID.
+ */
+export function entriesAfterKey(head: Key, range: KeyRange, key: Key, reverse: boolean): KeyRange {
+  const rest = rangeAfter(range, key.bytes, reverse);
+  const number = highestNumberUpTo(head, key);
+  const entries = reverse
+    ? entriesBetween(head, 0, number)
+    : entriesBetween(head, number, Number.MAX_SAFE_INTEGER);
+  return intersect(rest, entries);
+}
+
+/** Returns the highest number whose entry does not sort after `key`, which must be between two entries. */
+function highestNumberUpTo(head: Key, { bytes }: Key): number {
+  const start = head.bytes.length + 1;
+  const text = String.fromCharCode(...bytes.subarray(start, start + numberDigits));
+  const digits = /^\d*/.exec(text)![0];
+  if (digits.length === numberDigits || text.charAt(digits.length) > "9")
+    return Number(digits.padEnd(numberDigits, "9"));
+  return Number(digits.padEnd(numberDigits, "0")) - 1;
+}
+
+/**
+ * Returns the nonce of the log ID that an append gives to an existing head without one. It depends on that
+ * head's version, so a reader that has seen the version can tell that no other write came before the append.
+ */
+export function nonceAfter(version: string): number {
+  return md5First64(new Uint8Array(0), new TextEncoder().encode(version)).low >>> 0;
 }
 
 export function isAppend({ update }: Operation): boolean {

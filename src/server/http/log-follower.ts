@@ -120,7 +120,7 @@ export class LogFollower implements EventSource {
       isAbandoned: () => this.#hasLeft,
       read: async (isAbandoned) => {
         const read = { ...range, head, bytesTarget: pageBytesTarget, timeoutMs, seen, isAbandoned };
-        const { entries, next, id, last } = await readLogPage(this.#operations, read);
+        const { entries, next, id, last, version } = await readLogPage(this.#operations, read);
         const events: LogEvent[] = [];
         let failure: ClusterError | undefined;
         try {
@@ -132,7 +132,7 @@ export class LogFollower implements EventSource {
           if (!isClusterError(error)) throw error;
           failure = error;
         }
-        const state = { id, last };
+        const state = { id, last, version };
         const position = next ?? positionAtEnd(state, entries.at(-1)?.number ?? after);
         return { events, position, reachesHead: next === undefined, state, failure };
       },

@@ -1,5 +1,6 @@
 /** `trimLog` and `deleteLog`, in memory and on three nodes. */
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { PendingRange } from "../../../src/core/pages/range.ts";
 import { type Database, open } from "../../../src/index.ts";
 import { startCluster } from "../../server/cluster-fixture.ts";
 import { NodeFixture } from "../../server/node-fixture.ts";
@@ -20,6 +21,14 @@ function blockRange(db) {
     resolve(undefined);
     return modified;
   };
+}
+
+/** Returns the number of records in the largest replica's page, summed over the pages that `run` causes. */
+async function recordsListedBy(run) {
+  using merges = vi.spyOn(PendingRange.prototype, "merge");
+  await run();
+  const sizes = merges.mock.calls.map(([pages]) => pages.map(({ entries }) => entries.length));
+  return sizes.reduce((sum, page) => sum + Math.max(...page), 0);
 }
 
 describe.each(["memory", "cluster"])("%s", (kind) => {
@@ -93,6 +102,34 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
     expect((await Promise.all(calls)).at(-1)).toBe(1);
     expect(await numbersOf(db)).toEqual([1]);
   });
+
+  test.runIf(kind === "cluster")(
+    "the first append after deleteLog reads few of the tombstones",
+    async () => {
+      const db = newView();
+      await fill(db, 520);
+      await db.deleteLog("log");
+      const count = await recordsListedBy(async () => expect(await db.append("log", 1)).toBe(1));
+      expect(count).toBeGreaterThan(0);
+      expect(count).toBeLessThan(260);
+    },
+  );
+
+  test.runIf(kind === "cluster")(
+    "the search for the highest entry skips the keys between two possible entries",
+    async () => {
+      const db = newView();
+      await fill(db, 3);
+      const prefixes = ["log/01H", "log/01-", `${entryKey(3)}/like`];
+      await db.setMany(
+        prefixes.flatMap((one) => Array.from({ length: 150 }, (_, i) => [one + i, 0])),
+      );
+      await db.set("log", 0);
+      const append = async () => expect(await db.append("log", 4)).toBe(4);
+      expect(await recordsListedBy(append)).toBeLessThan(100);
+      expect(await numbersOf(db, { limit: 4 })).toEqual([1, 2, 3, 4]);
+    },
+  );
 
   test("deleteLog deletes the entries of a log whose head is gone or lowered", async () => {
     const db = newView();

@@ -187,6 +187,26 @@ describe.each(["memory", "cluster"])("%s", (kind) => {
     await expect(follower.next()).rejects.toMatchObject({ code: "RANGE_INVALID" });
   });
 
+  test.each([
+    [3, false],
+    [3, true],
+    [5, false],
+    [5, true],
+  ])(
+    "a busy follower of a head without an ID fails if %i other entries are imported (append: %s)",
+    async (count, appends) => {
+      const db = newView();
+      const write = (last) =>
+        db.setMany([["log", last], ...upTo(last).map((n) => [entryKey(n), n])]);
+      await write(3);
+      const follower = await follow(db, 2);
+      await db.deleteLog("log");
+      await write(count);
+      if (appends) await db.append("log", "new");
+      await expect(follower.next()).rejects.toMatchObject({ code: "RANGE_INVALID" });
+    },
+  );
+
   test("a follower continues after an expire of the head, and after the first append to a restored log", async () => {
     const db = newView();
     await fill(db, 2);

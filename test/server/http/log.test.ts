@@ -304,6 +304,26 @@ test.each([
   expect(await pagesOf(log, "", "after")).toEqual([[1, 2, 3, 4]]);
 });
 
+test("a delete of a log ends under continuous appends, and keeps their entries", async () => {
+  await fill("growing", 3);
+  const { write } = Operations.prototype;
+  using _ = vi.spyOn(Operations.prototype, "write").mockImplementation(async function (...args) {
+    await fill("growing", 1);
+    return write.apply(this, args);
+  });
+  expect((await remove("growing", "&all=true")).json).toEqual({ deleted: 3 });
+  expect(await pagesOf("growing", "", "after")).toEqual([[4, 5, 6, 7]]);
+});
+
+test("a follower fails when a head without an ID is written again", async () => {
+  await fill("imported", 1);
+  await bucket.set("imported", "1");
+  const next = await follow("imported");
+  expect([await next(), await next()]).toMatchObject([{ number: 1 }, { event: "ready" }]);
+  await bucket.set("imported", "1");
+  expect(await next()).toMatchObject({ event: "error", code: "RANGE_INVALID" });
+});
+
 test("a listing and a page tell the head of a log from a counter", async () => {
   await fill("kind/log", 1);
   await bucket.trimLog("kind/log", { upTo: 1 });
