@@ -34,7 +34,7 @@ export const httpOptions = {
 };
 
 const pipelinedRequestsMax = 1_024;
-/** Longer than the 60 s that a request may wait for its quorum without any traffic. */
+/** Longer than the 60 s that a request may take to arrive, or to wait for its quorum. */
 const stallMsMin = 65_000;
 
 export interface HttpConnectionsDeps {
@@ -64,6 +64,10 @@ export class HttpConnections {
     server.keepAliveTimeout = idleTimeoutMs;
     // Close connections that have stopped reading their response.
     server.timeout = Math.max(stallMsMin, idleTimeoutMs);
+    // A trim of a log, or a delete or count of a range, can work for longer than that before it responds.
+    server.on("timeout", (socket: Socket) => {
+      if (!isBeingHandled(this.#states.get(socket)?.lastResponse)) socket.destroy();
+    });
     // Still answer a client that shuts down its side of the connection after the request.
     Object.assign(server, { httpAllowHalfOpen: true });
     for (const event of ["request", "checkContinue", "checkExpectation"])
@@ -118,6 +122,11 @@ export class HttpConnections {
     }
     socket.destroy();
   }
+}
+
+/** True if the node has the whole request, and its handler has not begun the response. */
+function isBeingHandled(last: ServerResponse | undefined): boolean {
+  return last !== undefined && last.socket !== null && last.req.complete && !last.headersSent;
 }
 
 /** False if the client would take a refusal as the answer to another request, such as a valid write. */
