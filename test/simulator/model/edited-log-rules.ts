@@ -74,14 +74,13 @@ export class EditedLogHistory {
     const required = this.#entriesBetween(start, end).filter(
       ({ number }) => mustEnd || number! < lastNumber,
     );
-    // A reader must not continue in a later log of the same name. It cannot tell two heads without IDs apart.
+    // A reader must not continue in a later log of the same name.
     const lastStart = this.appends.find(({ value }) => value === lastValue)?.start ?? 0;
-    if (!this.edits.some((one) => one.head === "number" && one.start < end && one.end > start))
-      required.push(
-        ...this.#entriesBetween(lastStart, end).filter(
-          (one) => one.start > firstAt && one.number! < lastNumber,
-        ),
-      );
+    required.push(
+      ...this.#entriesBetween(lastStart, end).filter(
+        (one) => one.start > firstAt && one.number! < lastNumber,
+      ),
+    );
     for (const { number, value } of required)
       if (!entries.some((entry) => entry[0] === number && entry[1] === value))
         yield `a reader skipped entry ${number}, ${value}`;
