@@ -70,8 +70,9 @@ export function toClientWrite(
   // An `update` that found no value has no context either. It must leave the values and the TTL record
   // that it missed, because they decide when its result expires.
   const replacesAll = isFirstBlindWrite && dropsLosers && expirySource !== "read";
-  // Of siblings with different expiry times, the put may repeat another one than that of the record.
-  const followsRecord = put.followsExpiry && put.ttlRecord?.expiresAt === expiresAt;
+  // If the siblings had different expiry times, the put may repeat one that is not the record's.
+  const followsRecord =
+    put.followsExpiry && put.ttlRecord?.expiresAt === expiresAt && supports(ring, expiryRecords);
   const change = {
     operation,
     time,

@@ -26,6 +26,7 @@ import {
   emptyWatermark,
 } from "../../model/versions/gc-watermark.ts";
 import { mergeLww } from "../../model/versions/lww-merge.ts";
+import { withMissedTtlRecord } from "../../model/versions/missed-ttl-record.ts";
 import { withoutFields } from "../../model/versions/sibling.ts";
 import { truncate } from "../../model/versions/vector.ts";
 import type { Entry } from "../../model/versions/versions.ts";
@@ -317,21 +318,15 @@ export class StoreWriter {
     const current = targets.length === 0 ? applyWatermark(stored, watermark) : stored;
     const round = targets.length === 0 ? watermark.round : hintGcRound;
     const counterBase = work.derivesCounterBase ? deriveCounterBase(work, current) : undefined;
+    const nextDot = () => dotAllocator.nextDot(partition, targets);
     const apply = (to: Versions, one: Change): AppliedWrite =>
-      applyWrite(
-        to,
-        context,
-        dotAllocator.nextDot(partition, targets),
-        counterBase ? { ...one, counterBase } : one,
-      );
+      applyWrite(to, context, nextDot(), counterBase ? { ...one, counterBase } : one);
     const role =
       targets.length > 0 ? roleAtFallback(change, context, current.siblings) : change.role;
-    let base = current;
+    let base = withMissedTtlRecord(current, context, change, watermark, nextDot);
     for (const older of olderChanges) base = apply(base, older).versions;
     const written = work.edit
-      ? applyEdit(current, work.kept!, work.edit, change, () =>
-          dotAllocator.nextDot(partition, targets),
-        )
+      ? applyEdit(current, work.kept!, work.edit, change, nextDot)
       : apply(base, role === change.role ? change : { ...change, role });
     if (work.derivesCounterBase && !written.isDuplicate && isStaleNumberPut(work, current))
       return { kind: "counter-changed" };
