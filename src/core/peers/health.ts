@@ -328,7 +328,7 @@ export class Health implements LoadView {
     if (hasContact === peer.health.hasContact) return false;
     stateOf(peer).hasContact = hasContact;
     stateOf(peer).contactChangedAt = this.#now;
-    stateOf(peer).sendDelay = new SendDelay();
+    peer.health.sendDelay.onContactChanged();
     if (this.#isLocal(peer.id)) {
       this.contactVersion += 1;
       if (!hasContact) stateOf(peer).contactLosses += 1;
@@ -428,6 +428,10 @@ export class Health implements LoadView {
       const bytes = new Uint8Array(1);
       this.#deps.effects.store({ kind: "save-meta", name: "disk-probe", bytes }, () => {});
     }
+    // A congested link often loses contact briefly. If each loss erased its samples, it would never have enough.
+    for (const peer of this.#peers.values())
+      if (!peer.health.hasContact && now - peer.health.contactChangedAt >= sampleMs)
+        stateOf(peer).sendDelay = new SendDelay();
     this.#links.sample(now, near);
   }
 

@@ -23,9 +23,13 @@ export class SendDelay {
     return this.#samples.reported < congestedMs / 2;
   }
 
-  /** A link that has just regained contact has no samples, and may be as congested as the others. */
+  /** A link that has just regained contact may be as congested as the others, until it confirms a probe. */
   get isFree(): boolean {
     return this.#isMeasured && this.isShort;
+  }
+
+  onContactChanged(): void {
+    this.#isMeasured = false;
   }
 
   onProbeSent(clock: Millis): void {

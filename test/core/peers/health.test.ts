@@ -112,3 +112,25 @@ test("a peer that restarts with an earlier time is heard after a delayed report 
   ping({ started: 5, sequence: 9, cause: "slow-disk" });
   expect(health.causeOf(2)).toBeUndefined();
 });
+
+test("a node whose probes queue finds its link slow, although it keeps losing contact briefly", () => {
+  const ring = new Ring(ringOf(["a:1", "b:1", "c:1"]), 1);
+  const { peers, setTime } = startPeers({ ring: () => ring, isServing: () => true });
+  const { health } = peers;
+  const healthy = health.reportFor(2)!;
+  const verdictsOnPeer = new Set<string | undefined>();
+  for (let now = 0; now <= 6_000; now += 100) {
+    setTime(now);
+    // No report confirms a probe. Node 3 loses contact for 300 ms in every 2 s.
+    for (const from of [2, 3]) {
+      const isSilent = from === 3 && now % 2_000 >= 400 && now % 2_000 < 1_500;
+      const report = { ...healthy, isSilent, sequence: 10 + now };
+      peers.onMessage(now, from, { kind: "ping", sequence: 0, health: report });
+    }
+    health.tick(now, 0);
+    health.update();
+    verdictsOnPeer.add(health.causeOf(3));
+  }
+  expect(verdictsOnPeer).toContain("unresponsive");
+  expect(health.causeOf(1)).toBe("slow-link");
+});
