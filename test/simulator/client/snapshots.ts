@@ -175,9 +175,9 @@ export async function checkSnapshotsEnded(
   cluster: SimCluster,
   conditions: Conditions,
 ): Promise<string[]> {
-  const longHolds = cluster.notices.flatMap(({ node, at, notice }) =>
+  const longHolds = cluster.notices.flatMap(({ node, at, notice, lateMs }) =>
     notice.kind === "snapshot-hold" &&
-    notice.ms >= notice.msMax + holdOverrunMsMax &&
+    notice.ms >= notice.msMax + holdOverrunMsMax + lateMs &&
     !conditions.heldAt([node], ["paused"], at - notice.ms, at)
       ? `node ${node} withheld its acknowledgements for ${notice.ms} ms`
       : [],

@@ -57,7 +57,13 @@ export class SimCluster {
   readonly network: Network;
   readonly connections: DroppedConnections = new DroppedConnections(this);
   readonly exemptions: Exemptions = new Exemptions();
-  readonly notices: { readonly at: number; readonly node: NodeId; readonly notice: Notice }[] = [];
+  readonly notices: {
+    readonly at: number;
+    readonly node: NodeId;
+    readonly notice: Notice;
+    /** How late the node's timers may have been, because of long turns of its event loop. */
+    readonly lateMs: number;
+  }[] = [];
   /** Whether some scripts outlast a leader's term, or the deadline of their request. */
   hasSlowScripts = true;
   /** If set, the time that each script takes. */
@@ -147,7 +153,10 @@ export class SimCluster {
         this.scriptRuns.push({ at: this.timeline.now, ms });
         return ms;
       },
-      onNotice: (node, { notice }) => this.notices.push({ at: this.timeline.now, node, notice }),
+      onNotice: (node, { notice }) => {
+        const lateMs = this.hostOf(node)?.incarnation?.eventLoop.recentCpuMs ?? 0;
+        this.notices.push({ at: this.timeline.now, node, notice, lateMs });
+      },
       post: (from, to, original) => {
         const message = withReportedProtocol(original, this.#reportedProtocol);
         const send = (): void =>

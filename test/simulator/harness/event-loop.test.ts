@@ -29,3 +29,15 @@ test("without costs, nothing waits", async () => {
     "a runs at 0, a replies at 0, b runs at 1, b replies at 1",
   );
 });
+
+test("a timer that waited for a long turn sees the CPU time of that turn", async () => {
+  const timeline = new Timeline();
+  const loop = new EventLoop(timeline, 1);
+  const seen: number[] = [];
+  timeline.after(0, () => loop.run(() => loop.charge(1)));
+  for (const at of [0.1, 0.2]) timeline.after(at, () => loop.run(() => loop.charge(20)));
+  for (const at of [10, 50, 60])
+    timeline.after(at, () => loop.run(() => loop.send(() => seen.push(loop.recentCpuMs))));
+  await timeline.runUntil(100);
+  expect([seen.at(0), seen.at(-1)]).toEqual([40, 0]);
+});

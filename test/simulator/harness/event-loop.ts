@@ -21,6 +21,8 @@ export class EventLoop {
   readonly #output: Action[] = [];
   #busyUntil = 0;
   #isScheduled = false;
+  /** The value of `cpuMs` at the start of the previous turn, and of the current one. */
+  #turnStarts: readonly [number, number] = [0, 0];
   /** The timeline's event in which the process last ran. */
   #lastEvent = -1;
 
@@ -37,6 +39,11 @@ export class EventLoop {
 
   get hasWaitingEvents(): boolean {
     return this.#phase.length + this.#waiting.length > 0;
+  }
+
+  /** The CPU time of the current and the previous turn. A timer that runs now may be late by as much. */
+  get recentCpuMs(): number {
+    return this.cpuMs - this.#turnStarts[0];
   }
 
   charge(units: number): void {
@@ -115,6 +122,7 @@ export class EventLoop {
     }
     if (this.#phase.length === 0) {
       this.flushOutput();
+      this.#turnStarts = [this.#turnStarts[1], this.cpuMs];
       this.#hasRunImmediates = false;
       this.#phase = this.#waiting.splice(0).reverse();
     }
