@@ -145,7 +145,8 @@ export class TableRepair implements RepairHooks {
       copy: new MetadataCopy(components, this.#options.metadataEnd),
       openReadOnly,
     };
-    for (const file of liveFiles(components.tree.tableSet.version)) {
+    const files = liveFiles(components.tree.tableSet.version);
+    for (const file of files) {
       try {
         checkFileSize(components.disk, components.directory, file);
       } catch (error) {
@@ -153,7 +154,8 @@ export class TableRepair implements RepairHooks {
         if (!isBusyError(error) || hasCode(error, "EACCES")) this.#onReadError(error);
       }
     }
-    await this.saveMetadata();
+    // The copy stands in only for tables and blob files, and each flush saves it first.
+    if (files.length > 0) await this.saveMetadata();
   }
 
   /** Marks the live files at the error's `place` as damaged. */

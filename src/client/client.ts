@@ -16,7 +16,7 @@ import { unexpectedReplyError } from "../calls/backend.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
 import { deadlineMsDefault, valueBytesMax } from "../model/base/limits.ts";
-import type { BucketRecord } from "../model/ring/ring-state.ts";
+import type { BucketRecord, RingState } from "../model/ring/ring-state.ts";
 import { type BucketCreationReply, isBucketCreated } from "../protocol/admin/buckets.ts";
 import { handshakeMsMax } from "../transport/sockets.ts";
 import type {
@@ -97,6 +97,11 @@ export function connectWithOutageRetries(
 /** Waits for the client's pending calls, and then for up to its timeout for further ones. */
 export function waitForCalls(client: Client): Promise<void> {
   return ClusterClient.waitForCalls(client as unknown as ClusterClient);
+}
+
+/** Returns the newest ring that a node has sent to the client. */
+export function ringOf(client: Client): RingState | undefined {
+  return ClusterClient.ringOf(client as unknown as ClusterClient);
 }
 
 /** Passes each later call of the client, its buckets and its sessions to `check`, which may throw. */
@@ -197,6 +202,10 @@ class ClusterClient
 
   static checkCalls(client: ClusterClient, check: (spec: CallSpec) => void): void {
     client.#deps.queue.checkCall = check;
+  }
+
+  static ringOf(client: ClusterClient): RingState | undefined {
+    return client.#pool.ring;
   }
 
   static async waitForCalls(client: ClusterClient): Promise<void> {

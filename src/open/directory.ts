@@ -57,6 +57,8 @@ type StartNode = (config: NodeConfig) => Promise<NodeServer>;
 interface StartOptions {
   readonly startReader?: StartNode;
   readonly keepsProtocol?: boolean | undefined;
+  /** A consistent bucket that a new database has from the start. */
+  readonly firstBucket?: string | undefined;
 }
 
 export class SharedDirectory implements Transport, LocalDatabase {
@@ -67,7 +69,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
   readonly #timeoutMs: number | undefined;
   /** Starts a node that writes no file. */
   #startReader: StartNode | undefined;
-  #keepsProtocol: boolean | undefined;
+  #nodeOptions: Omit<StartOptions, "startReader"> = {};
   #node: NodeServer | undefined;
   /** The other holder, and a connection that the next `dial` takes. */
   #holder: HolderRecord | undefined;
@@ -87,14 +89,14 @@ export class SharedDirectory implements Transport, LocalDatabase {
     path: string,
     settings: OpenOptions["node"],
     timeoutMs: number | undefined,
-    { startReader, keepsProtocol }: StartOptions,
+    { startReader, ...nodeOptions }: StartOptions,
   ): Promise<SharedDirectory> {
     const config = withAbsolutePaths<NodeConfig>({ ...settings, data: path }, pathSettings);
     // An opener that does not run the node yet must not learn of an invalid setting at a takeover.
     if (Object.keys(config).length > 1) await (await loadServer()).checkLocalConfig(config);
     const directory = new SharedDirectory(config, timeoutMs);
     directory.#startReader = startReader;
-    directory.#keepsProtocol = keepsProtocol;
+    directory.#nodeOptions = nodeOptions;
     await keepingProcessAlive(directory.prepare(undefined));
     directory.#cleanups = [
       // A process that ends by itself first answers the requests of the other openers.
@@ -277,7 +279,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     const stopHeartbeat = this.#startHeartbeat();
     const starting =
       this.#startReader?.(this.#config) ??
-      startLocalNode(this.#config, { kind: "directory", keepsProtocol: this.#keepsProtocol });
+      startLocalNode(this.#config, { kind: "directory", ...this.#nodeOptions });
     const node = await starting.finally(stopHeartbeat);
     this.startProgressAt = performance.now();
     if (ring !== undefined && node.clusterId !== ring.clusterId) {

@@ -3,7 +3,7 @@ import { rethrowLoadFailure } from "../../native-free-engine/base/lazy-package.t
 import { describeType } from "../../native-free-engine/base/text.ts";
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import type { Client, ConnectOptions } from "../client/api.ts";
-import { checkCalls, openClient } from "../client/client.ts";
+import { checkCalls, openClient, ringOf } from "../client/client.ts";
 import {
   checkBucket,
   checkedCodec,
@@ -16,6 +16,8 @@ import {
 } from "../client/convert/input.ts";
 import type { OutageRetries } from "../client/dispatch/outage-retries.ts";
 import { invalidArgument, invalidType } from "../errors.ts";
+import { consistentBucketsOf } from "../model/ring/consistent-buckets.ts";
+import { currentMemberIds, type RingState } from "../model/ring/ring-state.ts";
 import type { Database, OpenOptions } from "./api.ts";
 import { databaseOf } from "./database.ts";
 import { SharedDirectory } from "./directory.ts";
@@ -37,9 +39,10 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
   const isReadOnly = checkedFlag("readOnly", readOnly);
   // A database in memory is new, so even a read-only one needs its bucket.
   const mayCreate = !isReadOnly || location.kind === "memory";
-  const client = await connectTo(location, { ...options, readOnly: !mayCreate }, node);
+  const client = await connectTo(location, { ...options, bucket, readOnly: !mayCreate }, node);
   try {
-    await prepareBucket(client, bucket, {}, mayCreate);
+    if (location.kind === "cluster" || !isOnSoleMember(ringOf(client), bucket))
+      await prepareBucket(client, bucket, {}, mayCreate);
     if (isReadOnly && mayCreate) await makeReadOnly(client);
     return databaseOf(client, bucket, { isLocal: location.kind !== "cluster", isReadOnly });
   } catch (error) {
@@ -48,14 +51,28 @@ export async function open(location: Location, rawOptions: OpenOptions = {}): Pr
   }
 }
 
-/** Closing the client also stops a node that it runs. */
+/**
+ * Whether the ring has one member, and has the consistent bucket. That member cannot have missed the
+ * bucket's drop, so a client that has just received its ring needs no request to confirm the bucket.
+ */
+function isOnSoleMember(ring: RingState | undefined, bucket: string): boolean {
+  if (ring === undefined || currentMemberIds(ring).length > 1) return false;
+  const consistency = consistentBucketsOf(ring).get(bucket);
+  return consistency !== undefined && !consistency.pending;
+}
+
+/** Closing the client also stops a node that it runs. A new local database gets the consistent `bucket`. */
 export async function connectTo(
   location: Location,
-  { readOnly = false, ...options }: ConnectOptions & Pick<OpenOptions, "readOnly">,
+  {
+    readOnly = false,
+    bucket,
+    ...options
+  }: ConnectOptions & Pick<OpenOptions, "readOnly" | "bucket">,
   node: OpenOptions["node"] = {},
   outageRetries?: OutageRetries,
 ): Promise<Client> {
-  const client = await openClientAt(location, options, node, readOnly, outageRetries);
+  const client = await openClientAt(location, options, node, { readOnly, bucket }, outageRetries);
   if (readOnly) await makeReadOnly(client);
   return client;
 }
@@ -68,7 +85,7 @@ async function openClientAt(
   location: Location,
   options: ConnectOptions,
   node: NonNullable<OpenOptions["node"]>,
-  readOnly: boolean,
+  { readOnly, bucket }: Pick<OpenOptions, "readOnly" | "bucket">,
   outageRetries: OutageRetries | undefined,
 ): Promise<Client> {
   if (location.kind === "cluster") return openClient(location.url, options, outageRetries);
@@ -78,11 +95,12 @@ async function openClientAt(
   const timeoutMs = checkedOptionalTimeout(options.timeoutMs);
   const transport =
     location.kind === "memory"
-      ? await openInMemory(node)
+      ? await openInMemory(node, bucket)
       : await (readOnly
           ? ReadOnlyDirectory.open(location.path, node, timeoutMs)
           : SharedDirectory.open(location.path, node, timeoutMs, {
               keepsProtocol: location.keepsProtocol,
+              firstBucket: bucket,
             }));
   const name = location.kind === "memory" ? ":memory:" : location.path;
   const { token: _, tls: __, dc: ___, ...local } = options;

@@ -10,6 +10,7 @@ import { ClusterError, isClusterError } from "../errors.ts";
 import { retryFileCall } from "../files/busy-files.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";
 import { type PathSetting, pathSettings } from "../settings/node-settings.ts";
+import { ensureStoreFormat } from "../store/encoding/store-format.ts";
 import { Healer } from "../store/healing/healer.ts";
 import { type Address, formatAddress, isWildcard, parseAddress } from "../transport/address.ts";
 import type { Dial } from "../transport/sockets.ts";
@@ -58,11 +59,18 @@ export function startNode(config: NodeConfig, dialPeer?: Dial): Promise<RunningN
   return start(config, undefined, dialPeer);
 }
 
+interface LocalOptions {
+  readonly keepsProtocol?: boolean | undefined;
+  /** A consistent bucket that a new database has from the start. */
+  readonly firstBucket?: string | undefined;
+}
+
 /** Where the node of `open` keeps its data. */
-type LocalStorage = { readonly keepsProtocol?: boolean | undefined } & (
-  | { readonly kind: "directory"; readonly wallTime?: undefined; readonly view?: PrivateView }
-  | { readonly kind: "memory"; readonly wallTime: () => number; readonly view?: undefined }
-);
+type LocalStorage = LocalOptions &
+  (
+    | { readonly kind: "directory"; readonly wallTime?: undefined; readonly view?: PrivateView }
+    | { readonly kind: "memory"; readonly wallTime: () => number; readonly view?: undefined }
+  );
 
 /** Starts the node of `open`. It is its cluster's only member, and needs no TCP port. */
 export function startLocalNode(
@@ -106,6 +114,7 @@ async function start(
     const healer = new Healer(log, !isReadOnly);
     const engine = await openNodeEngine(settings, healer, local?.kind, local?.view);
     openResources.push(engine);
+    const isEmpty = await ensureStoreFormat(engine);
     const identity = await readIdentity(engine, settings.data);
     if (isReadOnly && identity === undefined) throw missingDatabaseError(settings.data);
     const saved = identity?.address === noPortAddress ? undefined : identity?.address;
@@ -158,7 +167,7 @@ async function start(
       address,
       log,
       auth,
-      local: local && { hasPort },
+      local: local && { hasPort, firstBucket: isEmpty ? local.firstBucket : undefined },
       now: clock.wall,
     };
     const initialize = (): Promise<Membership> => {

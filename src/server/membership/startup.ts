@@ -14,6 +14,7 @@ import {
 } from "../../model/base/protocol-version.ts";
 import { checkRing } from "../../model/ring/check-ring.ts";
 import { createBootstrapRing } from "../../model/ring/membership-changes.ts";
+import { beginCreation, endCreation } from "../../model/ring/pending-buckets.ts";
 import type { JoinCandidate, RingState } from "../../model/ring/ring-state.ts";
 import { decodeRing, encodeRing } from "../../protocol/codec/ring.ts";
 import { metaKey } from "../../store/encoding/keyspace.ts";
@@ -53,6 +54,12 @@ export interface Membership {
   readonly retryIdentitySave?: () => void;
 }
 
+interface LocalStart {
+  readonly hasPort: boolean;
+  /** A consistent bucket for the first ring. Set only if the database has no data. */
+  readonly firstBucket?: string | undefined;
+}
+
 export interface StartupDeps {
   readonly engine: Engine;
   readonly settings: Settings;
@@ -63,7 +70,7 @@ export interface StartupDeps {
   readonly log: Log;
   readonly auth: OutboundAuth;
   /** Set for a node of `open`, which must be its cluster's only member. */
-  readonly local?: { readonly hasPort: boolean } | undefined;
+  readonly local?: LocalStart | undefined;
   now(): number;
 }
 
@@ -79,11 +86,23 @@ export async function createCluster(
   const { n = nDefault, partitions = partitionsDefault } = deps.settings;
   checkFixedSettings(deps.settings, { n, partitions });
   const clusterId = newClusterId();
-  const ring = createBootstrapRing({ clusterId, n, partitions }, candidates);
+  const ring = withFirstBucket(createBootstrapRing({ clusterId, n, partitions }, candidates), deps);
   const contextKeys = [newMacKey()] as const;
   const membership = await saveMembership(deps, { id: 1, ring, contextKeys, initialMembers });
   deps.log.info("cluster.founded", { clusterId, n, partitions });
   return { ...membership, isFounder: true };
+}
+
+/**
+ * Creates the bucket before the node serves, which saves two rounds of consensus and their four syncs. If
+ * the bucket is invalid, the caller's request to create it reports that.
+ */
+function withFirstBucket(ring: RingState, { local, settings }: StartupDeps): RingState {
+  const name = local?.firstBucket;
+  if (name === undefined) return ring;
+  const pending = beginCreation(ring, { name, consistent: true }, settings.dc);
+  if ("kind" in pending) return ring;
+  return endCreation(pending, { name, epoch: pending.epoch, isEmpty: true });
 }
 
 export async function joinAsNewNode(deps: StartupDeps): Promise<Membership> {

@@ -16,11 +16,7 @@ import {
 import { type ClusterCode, ClusterError, isClusterError } from "../../errors.ts";
 import { devDirectoryProblem } from "../../files/volumes.ts";
 import { metaKey } from "../../store/encoding/keyspace.ts";
-import {
-  detectStoreFormat,
-  engineDirectoryError,
-  ensureStoreFormat,
-} from "../../store/encoding/store-format.ts";
+import { detectStoreFormat, engineDirectoryError } from "../../store/encoding/store-format.ts";
 import type { Healer } from "../../store/healing/healer.ts";
 import type { Settings } from "../config/config.ts";
 import { decodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
@@ -153,12 +149,8 @@ async function refuseEngineDirectory(data: string): Promise<void> {
   if (format?.kind === "other") throw engineDirectoryError();
 }
 
-/**
- * Reads the node's identity, or returns undefined for a new directory. Rejects if the directory
- * holds a database that was not created by a cluster node.
- */
+/** Reads the node's identity, or returns undefined for a new directory. Call after `ensureStoreFormat`. */
 export async function readIdentity(engine: Engine, path: string): Promise<Identity | undefined> {
-  await ensureStoreFormat(engine);
   const bytes = await engine.get(metaKey(identityRecordName));
   return bytes === undefined ? undefined : decodeIdentity(bytes, path);
 }

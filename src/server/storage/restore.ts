@@ -32,7 +32,7 @@ import { checkRing } from "../../model/ring/check-ring.ts";
 import type { RingState } from "../../model/ring/ring-state.ts";
 import { decodeRing, encodeRing } from "../../protocol/codec/ring.ts";
 import { metaKey } from "../../store/encoding/keyspace.ts";
-import { ringWrites } from "../../store/encoding/store-format.ts";
+import { ensureStoreFormat, ringWrites } from "../../store/encoding/store-format.ts";
 import { markIncomplete } from "../../store/offline/mark-incomplete.ts";
 import { parseAddress } from "../../transport/address.ts";
 import { encodeIdentity, type Identity, identityRecordName } from "../membership/identity.ts";
@@ -174,9 +174,11 @@ export async function updateRestoredMetadata(
 }
 
 async function readMembership(engine: Engine, path: string): Promise<Membership> {
-  const identity = await readIdentity(engine, path).catch((error: Error) => {
-    throw invalidCheckpoint(path, error.message);
-  });
+  const identity = await ensureStoreFormat(engine)
+    .then(() => readIdentity(engine, path))
+    .catch((error: Error) => {
+      throw invalidCheckpoint(path, error.message);
+    });
   const bytes = await engine.get(metaKey("ring"));
   const ring = bytes === undefined ? undefined : decodeRing(bytes);
   if (identity === undefined || ring === undefined || checkRing(ring).length > 0) {

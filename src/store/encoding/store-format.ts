@@ -81,16 +81,19 @@ export async function raiseEngineFormatIfAllowed(engine: Engine): Promise<void> 
 
 /**
  * Writes the format record if the database is empty, and otherwise raises the engine format if that
- * is allowed. Rejects if the database was not created by a node or has an unsupported store version.
+ * is allowed. Returns whether it was empty. Rejects if the database was not created by a node or has an
+ * unsupported store version.
  */
-export async function ensureStoreFormat(engine: Engine): Promise<void> {
+export async function ensureStoreFormat(engine: Engine): Promise<boolean> {
   const format = await detectStoreFormat(engine);
   if (format.kind === "store") await raiseEngineFormatIfAllowed(engine);
   else if (format.kind === "empty") {
-    await engine.put(storeFormatKey, `${storeFormatMagic} ${versionMin}`, { sync: true });
+    // The record precedes all data in the WAL, so it needs no sync of its own.
+    await engine.put(storeFormatKey, `${storeFormatMagic} ${versionMin}`, { sync: false });
   } else if (format.kind === "other") {
     throw engineDirectoryError();
   } else throw unsupportedVersionError(format.version);
+  return format.kind === "empty";
 }
 
 /**
