@@ -42,6 +42,7 @@ const mayImport: Readonly<Record<string, readonly string[]>> = {
   "src/redis/": protocol,
   "src/core/": ["src/redis/", ...protocol],
   "src/store/": ["src/core/", "native-free-engine/", ...callerBase],
+  "src/executor/": ["src/store/", "src/core/", "src/redis/", ...callerBase],
   "src/errors.ts": model,
   "src/process/": [],
   "src/files/": ["native-free-engine/env/", ...callerBase],
@@ -52,7 +53,7 @@ const mayImport: Readonly<Record<string, readonly string[]>> = {
   "src/client/": ["src/calls/", "src/watch/", "src/transport/", ...callerBase],
   "src/console/": protocol,
   "src/server/": [
-    ...["src/core/", "src/store/", "src/redis/", "native-free-engine/"],
+    ...["src/core/", "src/store/", "src/executor/", "src/redis/", "native-free-engine/"],
     ...["src/client/", "src/calls/", "src/watch/", ...processBase],
   ],
   "src/open/": [

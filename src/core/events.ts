@@ -31,10 +31,10 @@ import type { WatermarkUpdate } from "../model/versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "../model/versions/versions.ts";
 import type { Command, KeyCommand, RangeQuery, Result } from "../protocol/commands.ts";
 import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "../protocol/messages.ts";
-import type { PageResults, PageWrite, Replacement } from "../protocol/page-write.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { DiskSpace } from "./base/disk-space.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
+import type { ExecutorEffect, ExecutorTask } from "./consistent/executions.ts";
 
 /** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;
@@ -68,7 +68,11 @@ type EventBody =
   | { readonly kind: "stored"; readonly ticket: Ticket; readonly outcome: StoreOutcome }
   | { readonly kind: "evaluated"; readonly ticket: Ticket; readonly outcome: RedisOutcome }
   | { readonly kind: "pubsub"; readonly call: PubSubCall }
-  | { readonly kind: "write-page"; readonly call: PageWrite }
+  /** `result` is undefined if the executor has ended, or does not serve the task's bucket. */
+  | { readonly kind: "executed"; readonly task: ExecutorTask; readonly result: Result | undefined }
+  /** These two enclose one of the executor's commits. No two such commits overlap. */
+  | { readonly kind: "commit-started" }
+  | { readonly kind: "commit-ended"; readonly failure: Failure | undefined }
   /** The event-loop turn is ending. Follows a `schedule-flush` effect. */
   | { readonly kind: "flush" }
   /** The store found unreadable data in the partition. */
@@ -108,6 +112,7 @@ export type Effect =
   | { readonly kind: "store"; readonly ticket: Ticket; readonly work: StoreWork }
   /** Runs Redis scripts outside the event loop. An `evaluated` event must follow. */
   | { readonly kind: "evaluate"; readonly ticket: Ticket; readonly job: RedisJob }
+  | ExecutorEffect
   | { readonly kind: "reply"; readonly id: RequestId; readonly result: Result }
   /** Requests a `flush` event at the end of this event-loop turn, to start batched requests. */
   | { readonly kind: "schedule-flush" }
@@ -183,16 +188,9 @@ export type StoreWork =
   | ({
       readonly kind: "replicate";
       readonly writes: readonly ReplicatedWrite[];
-      /** Stores all writes or none, even across a crash. No later `save-meta` overtakes them. */
-      readonly isAtomic?: true;
     } & MergeRules)
-  /** Replaces the records of consistent keys, each on its own. Outcome: `replaced`. */
-  | {
-      readonly kind: "replace-batch";
-      readonly writes: readonly StampedWrite[];
-      /** A pure function. Returns undefined to skip `writes[index]`. The record `stored` is not written again. */
-      replace(stored: Versions, index: number): Replacement | undefined;
-    }
+  /** Waits for the pending writes of the executor. Outcome: `durable`. */
+  | { readonly kind: "await-commits" }
   /** Stores the entry as a hint for each target node. Outcome: `durable`. */
   | ({
       readonly kind: "store-hints";
@@ -404,12 +402,6 @@ export interface ReplicatedWrite extends Entry {
   readonly ballot?: Actor;
 }
 
-export interface StampedWrite {
-  readonly key: Key;
-  /** The stamp of the key's new record. */
-  readonly stamp: Dot;
-}
-
 /** A write of a `replicate` operation that must not be acknowledged. */
 export interface RejectedWrite {
   /** Position in the operation's `writes`. */
@@ -498,8 +490,6 @@ export type StoreOutcome =
     } & NewlyTooLarge)
   /** Every write that is not in `rejected` is durable. */
   | ({ readonly kind: "replicated"; readonly rejected: readonly RejectedWrite[] } & NewlyTooLarge)
-  /** Covers the first writes of a `replace-batch`, and at least one. The store has not tried the others. */
-  | { readonly kind: "replaced"; readonly results: PageResults }
   | { readonly kind: "hints"; readonly entries: readonly Entry[]; readonly isLast: boolean }
   | {
       readonly kind: "counts";

@@ -20,7 +20,7 @@ import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
 import { valueEvaluator } from "../model/updates/evaluator.ts";
 import type { HealthIssue } from "../protocol/admin/health-issues.ts";
 import { isInGroup } from "../protocol/codec/kinds.ts";
-import type { Command, CommandOf, Result, ResultOf } from "../protocol/commands.ts";
+import type { Command, CommandOf, Result } from "../protocol/commands.ts";
 import type {
   Heartbeat,
   Message,
@@ -43,7 +43,7 @@ import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import { ConsistentKeys } from "./consistent/consistent.ts";
 import { DiscardReporter } from "./consistent/discard-reporter.ts";
-import type { DirectStore } from "./consistent/leader.ts";
+import type { ExecutorView } from "./consistent/executions.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import type {
   DrainRole,
@@ -87,6 +87,8 @@ export interface NodeOptions extends SlowRequestOptions {
   /** The newest ring that the node has saved. */
   readonly ring: RingState;
   readonly random: Random;
+  /** Serves the consistent buckets if `ring` has no other member. Without it, leaders always do. */
+  readonly executor?: ExecutorView | undefined;
   /** Default read and write quorums. */
   readonly r: number;
   readonly w: number;
@@ -113,11 +115,12 @@ export interface NodeOptions extends SlowRequestOptions {
 type StoreCallback = (outcome: StoreOutcome, now: Millis) => void;
 
 const noEffects: readonly Effect[] = [];
+/** The ticket under which a commit of the executor is timed. Store operations start at 1. */
+const commitTicket = 0;
 const loggedClockStepMsMin = 1_000;
 const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
-  "replace-batch",
   "merge",
   "renew-actor",
 ]);
@@ -126,7 +129,6 @@ const writingWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind
 const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]>([
   "write-batch",
   "replicate",
-  "replace-batch",
   "store-hints",
   "save-meta",
 ]);
@@ -134,6 +136,8 @@ const timedWorkKinds: ReadonlySet<StoreWork["kind"]> = new Set<StoreWork["kind"]
 export class Node implements EffectSink {
   readonly slowRequests: SlowRequests;
   readonly #self: NodeId;
+  readonly #executor: ExecutorView | undefined;
+  #localCallCount = 0;
   #ring: Ring;
   #effects: Effect[] = [];
   readonly #heldMessages = new HeldMessages();
@@ -172,6 +176,7 @@ export class Node implements EffectSink {
   constructor(options: NodeOptions) {
     const { self, started, ring, random, r, w, gcTuning, certificateExpiry } = options;
     this.#self = self;
+    this.#executor = options.executor;
     this.#ring = new Ring(ring, self);
     this.#markers = new Markers({ started, effects: this, ring: () => this.#ring });
     const common = {
@@ -245,6 +250,7 @@ export class Node implements EffectSink {
       this.#incarnations.isCheckedByMajority(votersOf(this.#ring.state));
     this.#epochs = new Epochs({
       isRollbackChecked,
+      onSaving: (state) => this.#consistentKeys.executions.onSavingRing(state),
       onDecided: (state, now) => this.#installRing(state, now),
       ...context,
     });
@@ -305,8 +311,8 @@ export class Node implements EffectSink {
         clockLagMs: () => this.#peers.pings.clockSkew.lagMs(),
       },
       isRingOutdated: () => this.#epochs.isRingOutdated,
-      hasUnsavedRing: () => this.#epochs.unsavedRing !== undefined,
-      isReserved: (key) => this.#coordinator.isReserved(key),
+      executor: options.executor,
+      emit: (effect) => void this.#effects.push(effect),
       isWatermarkInstalled: (partition) => watermarks.isInstalled(partition),
       onGcRoundMismatch: (now, peer, partition, round) =>
         watermarks.reconcile(now, peer, { partition, round }),
@@ -352,7 +358,8 @@ export class Node implements EffectSink {
     this.#transactions = new Transactions({
       now: () => this.#loop.now,
       forwarder: this.#coordinator.forwarder,
-      latches: this.#consistentKeys.latches,
+      executions: this.#consistentKeys.executions,
+      reservations: this.#coordinator.reservations,
       evaluateRedis: redisTransactionEvaluator(random, runInThread),
       request: (now, command, answer) => this.#coordinator.request(now, command, answer),
       ...context,
@@ -421,7 +428,6 @@ export class Node implements EffectSink {
     this.#transactions.ownLocksAmong(locks);
 
   get hasRequests(): boolean {
-    if (!this.#consistentKeys.soleWrites.isIdle) return true;
     return this.#coordinator.inFlight > 0 || !this.#transactions.isDrained;
   }
 
@@ -502,11 +508,9 @@ export class Node implements EffectSink {
     return state === "awaiting-source" || state === "synced-with-source";
   }
 
-  /** Answers a get without an event, or returns undefined. Call only between events. */
-  readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
-    this.#backgroundBudget.onClientRequest();
-    if (this.#epochs.unsavedRing !== undefined) return undefined;
-    return this.#consistentKeys.readDirectly(now, key, store);
+  /** True while a `modify` has reserved the key, or waits to. */
+  isReserved(key: Key): boolean {
+    return this.#coordinator.reservations.has(key);
   }
 
   /** Plans a page of a consistent bucket that needs no event, or returns undefined. Call only between events. */
@@ -557,9 +561,14 @@ export class Node implements EffectSink {
       case "pubsub":
         this.#pubsub.call(now, event.call);
         break;
-      case "write-page":
-        this.#backgroundBudget.onClientRequest();
-        this.#consistentKeys.soleWrites.start(now, this.slowRequests.trackPage(event.call));
+      case "executed":
+        this.#consistentKeys.executions.onExecuted(now, event.task, event.result);
+        break;
+      case "commit-started":
+        this.#peers.health.onWriteStarted(commitTicket);
+        break;
+      case "commit-ended":
+        this.#onStoreOutcome(now, commitTicket, event.failure ?? { kind: "durable" });
         break;
       case "flush":
         this.#pubsub.flush(now);
@@ -791,6 +800,9 @@ export class Node implements EffectSink {
 
   #tick(now: Millis): void {
     this.slowRequests.tick(now);
+    const localCallCount = this.#executor?.localCallCount ?? 0;
+    if (localCallCount !== this.#localCallCount) this.#backgroundBudget.onClientRequest();
+    this.#localCallCount = localCallCount;
     this.#backgroundBudget.tick(now);
     // While the node serves clients, most ticks skip maintenance, to save CPU time.
     if (now >= this.#maintenanceAt || !this.#backgroundBudget.isServing(now))

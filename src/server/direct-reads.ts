@@ -13,15 +13,12 @@ import { addCallBytes, callOverheadBytes } from "../../native-free-engine/base/c
 import { oldGenerationBytes } from "../../native-free-engine/base/old-generation.ts";
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
-import type { DirectStore } from "../core/consistent/leader.ts";
-import { contextFor } from "../core/consistent/register.ts";
+import { contextFor, foundResult } from "../core/consistent/register.ts";
 import type { StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
 import { isMostlyTombstones } from "../core/pages/page-replica.ts";
-import { isClusterError } from "../errors.ts";
 import type { Millis } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
-import type { Update } from "../model/updates/update.ts";
 import { formatKeyVersion } from "../model/versions/ballots.ts";
 import type { SignVersion } from "../protocol/codec/signed-context.ts";
 import type { CommandOf, ResultOf } from "../protocol/commands.ts";
@@ -33,10 +30,10 @@ import type { RequestService } from "./requests/request-service.ts";
 import { sampleCommand } from "./requests/sampled-calls.ts";
 
 export interface DirectReadsDeps {
-  readonly requests: Pick<RequestService, "node" | "isDraining" | "writePage" | "keySampler">;
+  readonly requests: Pick<RequestService, "node" | "isDraining" | "keySampler">;
   readonly stats: ProtocolStats;
-  readonly core: Pick<Node, "readDirectly" | "planDirectPage" | "slowRequests">;
-  readonly store: DirectStore & Pick<Store, "run">;
+  readonly core: Pick<Node, "planDirectPage" | "slowRequests">;
+  readonly store: Pick<Store, "run">;
   /** The clock of the core's events. */
   readonly clock: { now(): Millis };
   /** These two are called for each get or page that needed no request. */
@@ -93,11 +90,12 @@ export class DirectReads {
 
   /** The value is valid only until the next read, so the caller must copy or decode it at once. */
   get(key: Key): { result: ResultOf<"found">; signVersion: SignVersion } | undefined {
-    const { requests, stats, core, store, clock } = this.#deps;
+    const { requests, stats, core } = this.#deps;
     const startedAt = performance.now();
     if (requests.isDraining || this.#isFull) return undefined;
-    const result = core.readDirectly(clock.now(), key, store);
-    if (result === undefined) return undefined;
+    const read = requests.node.executor.read(key);
+    if (read === undefined || read.commit !== undefined) return undefined;
+    const result = foundResult(read.value, requests.node.id);
     const bytes = result.values[0]?.length ?? 0;
     this.#isTurnUsedUp = this.#budget.shouldYield(1 + (bytes >>> log2BytesPerWorkUnit));
     if (this.#isTurnUsedUp) this.#waitingBytes += resultOverheadBytes + bytes;
@@ -134,26 +132,8 @@ export class DirectReads {
     return { result, signedContext: undefined, signVersion };
   }
 
-  /** The metrics count each key as one request. A skipped key is counted when the caller sends it alone. */
-  writePage(
-    keys: readonly Key[],
-    deadlineMs: number,
-    updates?: readonly Update[],
-  ): Promise<PageResults> | undefined {
-    const { requests, stats } = this.#deps;
-    const startedAt = performance.now();
-    const record = (code: string, results?: PageResults): void => {
-      const durationMs = performance.now() - startedAt;
-      for (let i = 0; i < keys.length; i++)
-        if (results === undefined || results[i] !== undefined)
-          stats[updates?.[i]?.kind === "set" ? "put" : "delete"].record(code, durationMs);
-    };
-    const page = requests.writePage(keys, deadlineMs, updates);
-    page?.then(
-      (results) => record("OK", results),
-      (error: unknown) => record(isClusterError(error) ? error.code : "INTERNAL"),
-    );
-    return page;
+  writePage(): Promise<PageResults> | undefined {
+    return undefined;
   }
 
   writeReply(

@@ -4,6 +4,7 @@
  * driver, because it may have left the core's state half-changed.
  */
 
+import type { ExecutorTask } from "../core/consistent/executions.ts";
 import type {
   BatchedRequest,
   DrainRole,
@@ -13,12 +14,12 @@ import type {
   StoreOutcome,
   StoreWork,
 } from "../core/events.ts";
+import type { Executor } from "../executor/executor.ts";
 import type { CallerId, Millis, NodeId, Partition, RequestId } from "../model/base/ids.ts";
 import type { PubSubCall } from "../model/base/pubsub-messages.ts";
 import type { RingState } from "../model/ring/ring-state.ts";
 import type { Command, Result } from "../protocol/commands.ts";
 import type { Message } from "../protocol/messages.ts";
-import type { PageWrite } from "../protocol/page-write.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import { ClusterLog } from "./logging/cluster-log.ts";
 import { type Log, throttleLog } from "./logging/log.ts";
@@ -41,6 +42,7 @@ export interface DriverDeps extends TickerDeps {
     /** Delivers the outcomes that are ready now, instead of in a microtask. */
     deliverOutcomes(): void;
   };
+  readonly executor: Pick<Executor, "submit" | "setRing" | "end" | "tick" | "pendingCommit">;
   /** Never rejects. */
   evaluate(job: RedisJob): Promise<RedisOutcome>;
   send(to: NodeId, message: Message): void;
@@ -72,6 +74,7 @@ export class Driver {
   #isStopped = false;
   #cachedTime: Millis = 0;
   #isTimeCached = false;
+  #isTimingCommit = false;
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
@@ -120,12 +123,6 @@ export class Driver {
     this.#dispatchInBatch({ kind: "request-batch", now: this.#now(), requests });
   }
 
-  onPageWrite(call: PageWrite): void {
-    this.#deps.counters.requests.increment("batch");
-    this.#ticker.markActive();
-    this.#dispatchInBatch({ kind: "write-page", now: this.#now(), call });
-  }
-
   onPubSubCall(call: PubSubCall): void {
     this.#dispatchInBatch({ kind: "pubsub", now: this.#now(), call });
   }
@@ -152,7 +149,25 @@ export class Driver {
     const wallOffsetMs = this.#deps.clock.measureWallOffset();
     this.#isTimeCached = false;
     this.#dispatch({ kind: "tick", now: this.#now(), everyMs, wallOffsetMs, cpuMs });
+    if (this.#isStopped) return;
+    this.#deps.executor.tick(this.#now());
+    this.#timeCommit();
   }
+
+  /** Lets the core time one of the executor's commits at a time, which shows it the health of the disk. */
+  #timeCommit(): void {
+    const commit = this.#deps.executor.pendingCommit;
+    if (commit === undefined || this.#isTimingCommit) return;
+    this.#isTimingCommit = true;
+    this.#dispatchInBatch({ kind: "commit-started", now: this.#now() });
+    commit.onEnd((failure) => {
+      this.#isTimingCommit = false;
+      this.#dispatchInBatch({ kind: "commit-ended", now: this.#now(), failure });
+    });
+  }
+
+  readonly #onExecuted = (task: ExecutorTask, result: Result | undefined): void =>
+    this.#dispatchInBatch({ kind: "executed", now: this.#now(), task, result });
 
   /** Returns the time, cached until the next microtask to avoid a clock read for every event. */
   #now(): Millis {
@@ -232,6 +247,13 @@ export class Driver {
         case "evaluate":
           void this.#evaluate(effect.ticket, effect.job);
           break;
+        case "execute":
+          for (const one of effect.executions) this.#deps.executor.submit(one, this.#onExecuted);
+          this.#timeCommit();
+          break;
+        case "end-executor":
+          this.#deps.executor.end();
+          break;
         case "reply":
           this.#deps.reply(effect.id, effect.result);
           break;
@@ -239,6 +261,7 @@ export class Driver {
           this.#deps.beforeFlush(this.#flush);
           break;
         case "ring":
+          this.#deps.executor.setRing(effect.state);
           this.#deps.ringChanged(effect.state);
           this.#clusterLog.setRing(effect.state);
           break;

@@ -9,6 +9,7 @@ import {
   clearTimeout,
   performance,
   queueMicrotask,
+  setImmediate,
   setTimeout,
   sleep,
 } from "../../native-free-engine/base/real-timers.ts";
@@ -18,8 +19,10 @@ import { removeLockSocketAtExit } from "../../native-free-engine/online-repair.t
 import type { Client, ConnectOptions } from "../client/api.ts";
 import type { DrainRole } from "../core/events.ts";
 import { Node } from "../core/node.ts";
+import { quorumDefaults } from "../core/requests/pending-request.ts";
 import { gcDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, isError, messageOf } from "../errors.ts";
+import { Executor } from "../executor/executor.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";
 import type { NodeId } from "../model/base/ids.ts";
 import { seededRandom } from "../model/base/random.ts";
@@ -124,6 +127,7 @@ export class NodeServer implements RunningNode {
   readonly clusterId: string;
   /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
+  readonly executor: Executor;
   readonly directReads: DirectReads;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
@@ -167,7 +171,19 @@ export class NodeServer implements RunningNode {
         if (partition !== undefined) server.#driver.onDamage(partition);
       },
     });
-    const server = new NodeServer(deps);
+    const { restMs } = { ...gcDefaults, ...extractTuning("cleanup", gcDefaults, settings.tuning) };
+    const executor = await Executor.open({
+      self: membership.identity.id,
+      ring: membership.ring,
+      store: deps.healer,
+      clock: deps.clock,
+      random: seededRandom(randomBytes(4).readUInt32LE()),
+      receiptLimits: { receiptsMax: quorumDefaults.receiptsMax, restMs },
+      evaluate: (job) => deps.scripts.evaluate(job),
+      yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
+      isReserved: (key): boolean => server.#core.isReserved(key),
+    });
+    const server: NodeServer = new NodeServer(deps, executor);
     server.#serve();
     try {
       await deps.barrier.wait({
@@ -182,7 +198,7 @@ export class NodeServer implements RunningNode {
     return server;
   }
 
-  private constructor(deps: NodeServerDeps) {
+  private constructor(deps: NodeServerDeps, executor: Executor) {
     const { engine, membership, settings, log, clock, auth, requests } = deps;
     const { identity, ring } = membership;
     const majority = Math.floor(ring.n / 2) + 1;
@@ -190,6 +206,7 @@ export class NodeServer implements RunningNode {
     this.id = identity.id;
     this.clusterId = identity.clusterId;
     this.died = this.#died.promise;
+    this.executor = executor;
     this.#ring = ring;
     this.#deps = deps;
     this.#diskMonitor = new DiskMonitor({
@@ -256,7 +273,7 @@ export class NodeServer implements RunningNode {
       ring: () => this.#ring,
       submit: (id, command, by, caller) => this.#driver.onRequest(id, command, by, caller),
       submitBatch: (batch) => this.#driver.onRequestBatch(batch),
-      writePage: (call) => this.#driver.onPageWrite(call),
+      executor,
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
     this.#peers = new Peers({
@@ -311,6 +328,7 @@ export class NodeServer implements RunningNode {
       random,
       r,
       w,
+      executor,
       gcTuning: deps.isReadOnly ? { ...gcTuning, attemptsMax: 0 } : gcTuning,
       transferBytesPerSecond: settings.transferBytesPerSecond,
       slowRequestMs: settings.slowRequestMs,
@@ -342,6 +360,7 @@ export class NodeServer implements RunningNode {
       repeat,
       log,
       store: deps.healer,
+      executor,
       evaluate: (job) => deps.scripts.evaluate(job),
       send: (to, message) => this.#peers.send(to, message),
       beforeFlush: (action) => shared.flusher.beforeFlush(action),

@@ -20,10 +20,8 @@ import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
 import { ClusterError } from "../errors.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../model/base/damage.ts";
 import type { Actor, Partition } from "../model/base/ids.ts";
-import type { Key } from "../model/base/key.ts";
 import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
 import { VectorPruner } from "../model/versions/vector-pruner.ts";
-import type { Versions } from "../model/versions/versions.ts";
 import { decodeRing } from "../protocol/codec/ring.ts";
 import { ActorTable } from "./encoding/actor-table.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./encoding/keyspace.ts";
@@ -46,6 +44,7 @@ import { StartupScan } from "./maintenance/startup-scan.ts";
 import { loadSummary, saveSummary } from "./maintenance/summary.ts";
 import { StoreGc } from "./maintenance/tombstone-gc.ts";
 import { isFatal, type OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
+import { NewestRecords } from "./records/newest-records.ts";
 import { StoreReader } from "./records/reads.ts";
 import { RecordStore } from "./records/record-store.ts";
 import { StoreWriter } from "./records/writes.ts";
@@ -103,7 +102,7 @@ export interface StoreOptions {
 
 /** The store operations that `#run` completes with callbacks. The others use promises. */
 type CallbackWorkKind =
-  | ("read-batch" | "write-batch" | "merge" | "replicate" | "replace-batch")
+  | ("read-batch" | "write-batch" | "merge" | "replicate")
   | ("tree" | "occupied" | "renew-actor" | "read-gc-states" | "read-watermark")
   | ("changes" | "end-poll");
 
@@ -117,6 +116,8 @@ const unflushedBytesMax = 1 << 20;
 const keysPerDeleteBatch = 256;
 
 export class Store {
+  /** The executor reads and writes through this object. */
+  readonly newestRecords: NewestRecords;
   /** Partitions whose local data is being deleted. */
   readonly #droppingPartitions = new Set<Partition>();
   readonly #context: StoreContext;
@@ -258,6 +259,8 @@ export class Store {
     const discarded = new DiscardedRecords(context, options.saveDiscarded);
     this.#discarded = discarded;
     this.#writer = new StoreWriter({ vectorEntriesMax, records, outcomes, discarded, ...context });
+    const isClosed = (): boolean => this.#isClosed;
+    this.newestRecords = new NewestRecords({ actors, records, outcomes, isClosed, ...context });
     this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
     this.#snapshots = new StoreSnapshots(context);
@@ -279,7 +282,7 @@ export class Store {
       writes: this.#writer,
       records,
       hintsCounted: this.#startupScan?.hintsCounted ?? Promise.resolve(),
-      isClosed: () => this.#isClosed,
+      isClosed,
       onFailure,
       ...context,
     });
@@ -295,11 +298,6 @@ export class Store {
     } catch (error) {
       this.#outcomes.fail(done, error);
     }
-  }
-
-  /** See `StoreReader.readDirectly`. */
-  readDirectly(key: Key): Versions | undefined {
-    return this.#isClosed || this.#hasFailed ? undefined : this.#reader.readDirectly(key);
   }
 
   deliverOutcomes(): void {
@@ -359,6 +357,7 @@ export class Store {
     await this.#liveKeys.idle();
     await this.#gc.idle();
     await this.#writer.idle();
+    await this.newestRecords.idle();
     await this.closeSnapshots();
   }
 
@@ -401,11 +400,7 @@ export class Store {
         }
         return;
       case "replicate":
-        this.#context.horizons.advance();
         this.#writer.replicate(work, done);
-        return;
-      case "replace-batch":
-        this.#writer.replaceBatch(work, done);
         return;
       case "renew-actor":
         // The partition was assigned to this node. Cancel any deletion, which would lose new
@@ -451,6 +446,9 @@ export class Store {
       case "store-hints":
         await this.#writer.storeHints(work);
         return { kind: "durable" };
+      case "await-commits":
+        await this.newestRecords.whenCommitted();
+        return this.newestRecords.fatalFailure ?? { kind: "durable" };
       case "drop-hints":
         await this.#writer.dropHints(work);
         return { kind: "durable" };
@@ -598,9 +596,6 @@ export class Store {
   async #saveMeta({ name, bytes }: StoreWorkOf<"save-meta">): Promise<StoreOutcome> {
     try {
       const options = { sync: true, useReservedSpace: true };
-      // A new ring or promise lets a joining node copy the records, so a sole member's writes must precede it.
-      const earlierWrites = this.#writer.waitForUnreplicatedBatches();
-      if (earlierWrites !== undefined) await earlierWrites;
       if (name === "ring") await this.#saveRing(bytes, options);
       else await this.#context.engine.put(metaKey(name), bytes, options);
     } catch (error) {

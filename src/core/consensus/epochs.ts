@@ -43,6 +43,8 @@ export interface EpochDeps extends NodeContext {
    * decision needs a majority anyway, so the check does not reduce availability.
    */
   isRollbackChecked(): boolean;
+  /** Called just before the write of a ring. */
+  onSaving?(state: RingState): void;
   /** Installs a decided ring that is already on disk. Afterwards `ring()` must return that ring. */
   onDecided(state: RingState, now: Millis): void;
 }
@@ -241,6 +243,7 @@ export class Epochs {
       return;
     }
     this.#ringBeingSaved = state;
+    this.#deps.onSaving?.(state);
     const bytes = encodeRing(state);
     this.#deps.effects.store({ kind: "save-meta", name: "ring", bytes }, (outcome, later) => {
       if (this.#ringBeingSaved === state) this.#ringBeingSaved = undefined;

@@ -4,27 +4,25 @@ import type { Millis, NodeId, Partition } from "../../model/base/ids.ts";
 import { frameBytesTarget } from "../../model/base/limits.ts";
 import type { RingView } from "../../model/ring/ring.ts";
 import type { BallotReply, MessageOf } from "../../protocol/messages.ts";
-import type { NodeContext, ReplicaStateView, UnfencedRebuild } from "../node-context.ts";
+import type { ReplicaStateView, UnfencedRebuild } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { KeyTask } from "../requests/key-queues.ts";
 import type { WaitSample } from "../requests/waits.ts";
 import { LocalSnapshots } from "../snapshots/local-snapshots.ts";
 import { BallotAcceptor } from "./acceptor.ts";
 import { Elections } from "./elections.ts";
+import { Executions, type ExecutionsDeps, type ExecutorView } from "./executions.ts";
 import { Leader, type LeaderDeps } from "./leader.ts";
 import { Promises } from "./promises.ts";
 import { RebuildFence } from "./rebuild-fence.ts";
 import { RemoteCopies } from "./remote-copies.ts";
 import { Rounds } from "./rounds.ts";
-import { SoleWrites } from "./sole-writes.ts";
 
 export interface ConsistentDeps
-  extends NodeContext,
+  extends ExecutionsDeps,
     Pick<
       LeaderDeps,
       | "isRingOutdated"
-      | "hasUnsavedRing"
-      | "isReserved"
       | "onGcRoundMismatch"
       | "scheduleFlush"
       | "evaluatorOf"
@@ -38,9 +36,14 @@ export interface ConsistentDeps
   isWatermarkInstalled(partition: Partition): boolean;
 }
 
+const noDueExpiries: ExecutorView["dueExpiries"] = {
+  has: () => false,
+  apply: (_, stored) => stored,
+};
+
 export class ConsistentKeys {
   readonly snapshots: LocalSnapshots;
-  readonly soleWrites: SoleWrites;
+  readonly executions: Executions;
   readonly #deps: ConsistentDeps;
   readonly #promises: Promises;
   readonly #acceptor: BallotAcceptor;
@@ -77,11 +80,7 @@ export class ConsistentKeys {
     this.#elections = new Elections({
       rounds,
       promises,
-      onElected: () => {
-        this.#leader.retryParked();
-        this.#leader.latches.onElected();
-        this.soleWrites.onElected();
-      },
+      onElected: () => this.#leader.retryParked(),
       ...deps,
     });
     this.#remoteCopies = new RemoteCopies(deps);
@@ -93,13 +92,7 @@ export class ConsistentKeys {
       isComplete,
       ...deps,
     });
-    this.soleWrites = new SoleWrites({
-      leader: this.#leader,
-      promises,
-      elections: this.#elections,
-      isComplete,
-      ...deps,
-    });
+    this.executions = new Executions(deps);
     this.#fence = new RebuildFence({
       rounds,
       elections: this.#elections,
@@ -115,7 +108,7 @@ export class ConsistentKeys {
 
   /** The number of partitions that this node leads. */
   get leaderCount(): number {
-    return this.#elections.leaderCount;
+    return this.executions.isActive ? this.#deps.ring().partitions : this.#elections.leaderCount;
   }
 
   get promises(): Pick<Promises, "highest" | "raiseAllAbove"> {
@@ -127,29 +120,27 @@ export class ConsistentKeys {
   }
 
   submit(task: KeyTask): void {
-    this.#leader.submit(task);
+    if (this.executions.isActive) this.executions.submit(task, () => this.#leader.submit(task));
+    else this.#leader.submit(task);
   }
 
   sampleWaits(sample: WaitSample): void {
     this.#leader.sampleWaits(sample);
-    this.soleWrites.sampleWaits(sample);
+    this.executions.sampleWaits(sample);
   }
 
-  readonly prepare: Leader["prepare"] = (now, key) => this.#leader.prepare(now, key);
+  readonly prepare: Leader["prepare"] = (now, key) => {
+    if (!this.executions.isActive) this.#leader.prepare(now, key);
+  };
 
-  readonly readDirectly: Leader["readDirectly"] = (now, key, store) =>
-    this.#leader.readDirectly(now, key, store);
-
-  get latches(): Leader["latches"] {
-    return this.#leader.latches;
+  get dueExpiries(): ExecutorView["dueExpiries"] {
+    return this.#deps.executor?.dueExpiries ?? noDueExpiries;
   }
 
-  get dueExpiries(): Leader["dueExpiries"] {
-    return this.#leader.dueExpiries;
-  }
-
-  readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) =>
-    this.#leader.whenCommitted(key, versions, done);
+  readonly whenCommitted: Leader["whenCommitted"] = (key, versions, done) => {
+    if (this.executions.isActive) this.executions.whenCommitted(key, done);
+    else this.#leader.whenCommitted(key, versions, done);
+  };
 
   receive(
     now: Millis,
@@ -166,7 +157,7 @@ export class ConsistentKeys {
   }
 
   onFlush(now: Millis): void {
-    this.soleWrites.advance(now);
+    this.executions.flush(now);
     this.#leader.startBatches(now);
   }
 
@@ -183,12 +174,12 @@ export class ConsistentKeys {
   tick(now: Millis): void {
     this.snapshots.tick(now);
     this.#rounds.tick(now);
-    this.soleWrites.advance(now);
+    this.executions.tick(now);
+    this.executions.flush(now);
     this.#elections.answerClaims(now);
     this.#leader.checkWriteGroups(now);
     this.#leader.retryParked();
     this.#leader.checkLocks(now);
-    this.#leader.retryExpiries(now);
     this.#leader.startBatches(now);
     this.#fence.tick(now);
     this.#remoteCopies.tick(now);

@@ -16,7 +16,6 @@ import { peerTimeoutMs, retryMs } from "../../model/base/timeouts.ts";
 import { isSameSet, unionOf } from "../../model/ring/check-ring.ts";
 import { formerLeadersOf, rivalsOf } from "../../model/ring/move-rule.ts";
 import type { RingView } from "../../model/ring/ring.ts";
-import { isSoleMember } from "../../model/ring/ring-state.ts";
 import {
   type Ballot,
   ballotAbove,
@@ -78,6 +77,11 @@ export class Term {
     this.absentRevisions = new AbsentRevisions(ballot);
   }
 
+  /** Whether the next dot will be above `dot`. */
+  isAtOrAbove({ actor, counter }: Dot): boolean {
+    return actor === this.ballot ? counter <= this.#sequence : actor < this.ballot;
+  }
+
   /** Issues `count` dots, and returns the last. */
   nextDot(count = 1): Dot {
     this.#sequence += count;
@@ -96,8 +100,6 @@ class Leadership {
   writesInFlight = 0;
   /** The last claim was refused until its deadline, so the next one cannot be. */
   wasRefused = false;
-  /** A ballot that this node has promised to itself as a sole member, and not used yet. */
-  reservedBallot: Ballot | undefined;
 }
 
 interface Claim {
@@ -195,31 +197,10 @@ export class Elections {
         if (!isMet || isNeedless() || state.election !== election) return lose(at);
         const { epoch } = ring().state;
         const promised = highestBallot([promisedIn(round), this.#deps.promises.of(partition)]);
-        const isSole = isSoleMember(ring().state, self);
-        const ballot = isSole ? this.#takeReservedBallot(state, promised) : undefined;
         election.phase = "promise";
-        promise(at, ballot ?? ballotAbove(promised, epoch, self), epoch);
+        promise(at, ballotAbove(promised, epoch, self), epoch);
       },
     });
-  }
-
-  /** A sole member promises one ballot in all partitions without a term, so that one save elects it in each. */
-  #takeReservedBallot(state: Leadership, promised: Ballot): Ballot | undefined {
-    const { ring, self, promises } = this.#deps;
-    const { epoch } = ring().state;
-    if (state.reservedBallot !== promised || promised < ballotAbove(noBallot, epoch, self)) {
-      const ballot = ballotAbove(highestBallot([promised, promises.highest]), epoch, self);
-      for (let partition = 0; partition < ring().partitions; partition++) {
-        const other = this.#stateOf(partition);
-        const isBusy = other.election?.phase === "promise" || other.writesInFlight > 0;
-        if (other !== state && (isBusy || this.termOf(partition) !== undefined)) continue;
-        promises.raise(partition, ballot);
-        other.reservedBallot = ballot;
-      }
-    }
-    const ballot = state.reservedBallot;
-    state.reservedBallot = undefined;
-    return ballot;
   }
 
   /** The partition's recent owners, which may still have writes in flight. Every claim goes to them. */

@@ -7,9 +7,6 @@
  * 3. Write the new record to a majority. If nothing must be written, a majority must still confirm
  *    the ballot, because another leader may have written the key.
  *
- * A sole member's record is the majority. It skips the majority read, the restamp and the confirmation,
- * and needs a term only to write. Its transactions take the queues of their keys directly (latches.ts).
- *
  * While a transaction has locked the key, only steps that pass the lock run (lock-steps.ts). Under a read
  * lock, reads run too, in the batches that have no step to run.
  *
@@ -25,7 +22,6 @@ import { assert } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../../model/base/failure.ts";
 import type { Millis, NodeId, Partition } from "../../model/base/ids.ts";
 import { type Key, toMapKey } from "../../model/base/key.ts";
-import { deadlineMsDefault } from "../../model/base/limits.ts";
 import { recheckIntervalMs, silentMsMax } from "../../model/base/timeouts.ts";
 import { findBucket } from "../../model/ring/buckets.ts";
 import {
@@ -34,19 +30,12 @@ import {
   majorityOf,
 } from "../../model/ring/consistent-buckets.ts";
 import { quorumsOf } from "../../model/ring/move-rule.ts";
-import { isSoleMember } from "../../model/ring/ring-state.ts";
 import type { BatchUpdate, Evaluator, Steps } from "../../model/updates/evaluator.ts";
-import { highestBallotIn, leaderOf, noBallot, stampOf } from "../../model/versions/ballots.ts";
+import { highestBallotIn, leaderOf, stampOf } from "../../model/versions/ballots.ts";
 import { digestOf } from "../../model/versions/digest.ts";
-import { lockSiblingOf, sealedExpiry, storedValueOf } from "../../model/versions/locks.ts";
-import {
-  isExpired,
-  merge,
-  noVersions,
-  type Sibling,
-  type Versions,
-} from "../../model/versions/versions.ts";
-import { isReadOnly, isResolve, type ResultOf } from "../../protocol/commands.ts";
+import { lockSiblingOf } from "../../model/versions/locks.ts";
+import { merge, type Sibling, type Versions } from "../../model/versions/versions.ts";
+import { isReadOnly } from "../../protocol/commands.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext } from "../node-context.ts";
 import {
@@ -61,8 +50,7 @@ import {
 } from "../requests/key-queues.ts";
 import { LateCheck } from "../requests/late-writes.ts";
 import type { WaitSample } from "../requests/waits.ts";
-import { DueExpiries } from "./due-expiries.ts";
-import { type Elections, Term } from "./elections.ts";
+import type { Elections, Term } from "./elections.ts";
 import {
   isRefusedByAll,
   isShortOfSpace,
@@ -71,7 +59,6 @@ import {
   uncertainWriteFailureOf,
   writeFailureOf,
 } from "./failed-writes.ts";
-import { Latches, type LatchesDeps } from "./latches.ts";
 import {
   applySteps,
   isStale,
@@ -89,19 +76,17 @@ import {
   type BatchOutcome,
   batchUpdateOf,
   evaluatorInputOf,
-  foundResult,
   isSettled,
   mayResumeWrite,
   restamp,
 } from "./register.ts";
 import type { RemoteCopies } from "./remote-copies.ts";
+import { bucketDropped, noticeResult } from "./results.ts";
 import { hasJointMajority, type Round } from "./round.ts";
 import type { Rounds } from "./rounds.ts";
 import { WriteGroups } from "./write-groups.ts";
 
-export interface LeaderDeps
-  extends NodeContext,
-    Pick<LatchesDeps, "hasUnsavedRing" | "isReserved"> {
+export interface LeaderDeps extends NodeContext {
   readonly rounds: Rounds;
   readonly remoteCopies: RemoteCopies;
   readonly elections: Elections;
@@ -119,18 +104,10 @@ export interface LeaderDeps
   onStaleLock(now: Millis, key: Key, lock: Lock): void;
 }
 
-export interface DirectStore {
-  /** Returns the key's durable record, or undefined if that is not known at once. */
-  readDirectly(key: Key): Versions | undefined;
-}
-
 interface Batch {
   readonly queue: KeyQueue;
   readonly partition: Partition;
-  /** Has `noBallot` if a sole member reads without an election. */
   readonly term: Term;
-  /** This node is a sole member in the term's epoch. */
-  readonly isSole: boolean;
   readonly home: string | undefined;
   /** An earlier write of these tasks may still take effect. */
   readonly isResumed?: true;
@@ -159,8 +136,6 @@ const noTargets: readonly NodeId[] = [];
 const staleKeysMax = 256;
 
 export class Leader {
-  readonly dueExpiries = new DueExpiries();
-  readonly latches: Latches;
   readonly #deps: LeaderDeps;
   readonly #queues = new KeyQueues();
   readonly #groups = new WriteGroups({
@@ -176,31 +151,13 @@ export class Leader {
   /** The keys whose latest write in the term is missing from the local store. */
   readonly #staleKeys = new WeakMap<Term, Set<string>>();
   readonly #interrupted = new Map<KeyQueue, InterruptedWrite>();
-  /** The queues of a sole member whose reads have found something to write. */
-  readonly #needingTerm = new WeakSet<KeyQueue>();
 
   constructor(deps: LeaderDeps) {
     this.#deps = deps;
-    this.latches = new Latches({
-      queues: this.#queues,
-      dueExpiries: this.dueExpiries,
-      mayWaitFor: ({ key }) => this.#groups.isEmpty && !this.#blocked.has(toMapKey(key)),
-      resume: (queue) => this.#continue(queue),
-      ...deps,
-    });
   }
 
   submit(task: KeyTask): void {
     if (!this.#groups.add(task)) this.#enqueue(task);
-  }
-
-  /** Makes the later requests of an idle key wait until `release`. Returns undefined if the key is busy. */
-  hold(key: Key): KeyQueue | undefined {
-    return this.#queues.find(key) === undefined ? this.#queues.create(key) : undefined;
-  }
-
-  release(queue: KeyQueue): void {
-    this.#continue(queue);
   }
 
   sampleWaits(sample: WaitSample): void {
@@ -238,23 +195,6 @@ export class Leader {
     } else done(true);
   }
 
-  /** Returns what a sole member's get would return now, or undefined if it needs the key's queue. */
-  readDirectly(now: Millis, key: Key, store: DirectStore): ResultOf<"found"> | undefined {
-    if (this.dueExpiries.has(key)) return undefined;
-    const { self, isComplete, wallTime } = this.#deps;
-    const ring = this.#deps.ring();
-    const consistency = consistentBucketsOf(ring.state).get(key.bucket);
-    if (consistency === undefined || consistency.pending) return undefined;
-    if (!isSoleMember(ring.state, self) || !isComplete(ring.partitionOf(key))) return undefined;
-    const versions = this.#queues.find(key) ? undefined : store.readDirectly(key);
-    if (versions === undefined || lockSiblingOf(versions) !== undefined) return undefined;
-    const value = storedValueOf(versions);
-    if (value?.expiresAt === sealedExpiry) return foundResult(undefined, self);
-    // An expiry is written before it is revealed.
-    const hasExpired = value !== undefined && isExpired(value, wallTime(now));
-    return hasExpired ? undefined : foundResult(value, self);
-  }
-
   #onBlockedTask(task: KeyTask): void {
     const queue = this.#blocked.get(toMapKey(task.command.key));
     if (queue === undefined) return;
@@ -279,15 +219,6 @@ export class Leader {
     for (const queue of this.#blocked.values()) this.#unblock(queue);
   }
 
-  /** Call on each tick. Reads the keys whose expiry the disk has refused, which writes it again. */
-  retryExpiries(now: Millis): void {
-    const { state } = this.#deps.ring();
-    for (const key of this.dueExpiries.takeRetries(now)) {
-      if (!consistentBucketsOf(state).has(key.bucket)) this.dueExpiries.delete(key);
-      else if (this.#queues.find(key) === undefined) this.submit(backgroundRead(now, key));
-    }
-  }
-
   /** Call on each tick and after an election. */
   retryParked(): void {
     for (const queue of this.#parked.splice(0)) this.#schedule(queue);
@@ -296,7 +227,6 @@ export class Leader {
   /** Starts a batch for each waiting key. Their local reads share one store operation. */
   startBatches(now: Millis): void {
     this.#groups.advance(now);
-    this.latches.advance(now);
     const batches: Batch[] = [];
     for (const queue of this.#ready.splice(0)) {
       const batch = this.#takeBatch(now, queue);
@@ -316,8 +246,7 @@ export class Leader {
           this.#deps.promises.raise(batch.partition, highestBallotIn(stored.watermark));
         if (stored.kind === "failed") this.#fail(later, batch, failed(stored.code, stored.message));
         else if (stored.kind !== "versions" || !this.#isLeading(batch)) this.#retry(batch);
-        else if (batch.isSole && stored.mayBeUnsynced) this.#retry(batch);
-        else if (!batch.isSole && !this.#isUpToDate(batch, stored.versions))
+        else if (!this.#isUpToDate(batch, stored.versions))
           this.#readMajority(later, batch, stored);
         else {
           const applied = this.#apply(later, batch, stored);
@@ -350,16 +279,11 @@ export class Leader {
     const refusal =
       home === undefined ? bucketDropped(queue.key.bucket) : this.#refusalFor(partition, home);
     const term = elections.termOf(partition);
-    const isSole = isSoleMember(ring.state, self);
     const hasSteps = queue.tasks.some(isStep);
     if (refusal !== undefined) this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, refusal);
     else if (term !== undefined) {
       const tasks = isResuming ? [] : this.#takeTasks(queue.tasks, hasSteps || queue.hasReadLock);
-      return { queue, partition, term, isSole, home, tasks };
-    } else if (isSole && !isResuming && !hasSteps && this.#mayReadWithoutTerm(queue)) {
-      const tasks = this.#takeTasks(queue.tasks, false, true);
-      const noTerm = new Term(noBallot, ring.state.epoch, 0);
-      return { queue, partition, term: noTerm, isSole, home, tasks };
+      return { queue, partition, term, home, tasks };
     } else if (this.#deps.promises.saveFailure !== undefined) this.#retrySave(queue);
     else {
       elections.campaign(now, partition);
@@ -373,10 +297,6 @@ export class Leader {
     return undefined;
   }
 
-  #mayReadWithoutTerm(queue: KeyQueue): boolean {
-    return isRead(queue.tasks[0]!) && !this.#needingTerm.has(queue);
-  }
-
   get #hasSlowDisk(): boolean {
     return this.#deps.load.hasSlowDisk;
   }
@@ -385,13 +305,12 @@ export class Leader {
    * A batch has one evaluator. On full disks it ends with a delete, because only a tombstone may use
    * the reserved space. With steps or a read lock, the record decides which tasks run, so the batch takes all.
    */
-  #takeTasks(tasks: KeyTask[], takesAll: boolean, onlyReads = false): KeyTask[] {
+  #takeTasks(tasks: KeyTask[], takesAll: boolean): KeyTask[] {
     if (takesAll) return tasks.splice(0);
     const evaluator = this.#evaluatorOf(tasks[0]);
     const end = tasks.findIndex(
       (task, i) =>
         isStep(task) ||
-        (onlyReads && !isRead(task)) ||
         this.#evaluatorOf(task) !== evaluator ||
         (i > 0 && isDelete(tasks[i - 1]!) && this.#hasFullOwner(task.command.key)),
     );
@@ -412,24 +331,9 @@ export class Leader {
     const { promises } = this.#deps;
     promises.save((now) => {
       const failure = promises.saveFailure;
-      if (failure === undefined) return this.#schedule(queue);
-      const hasFoundWrite = this.#needingTerm.delete(queue);
-      const keepsReads =
-        failure.code === "DISK_FULL" &&
-        isSoleMember(this.#deps.ring().state, this.#deps.self) &&
-        (!hasFoundWrite || this.dueExpiries.postpone(now, queue.key));
-      const batch = { queue, tasks: queue.tasks.splice(0) };
-      if (keepsReads) this.#failExceptReads(now, batch, failure);
-      else this.#fail(now, batch, failure);
+      if (failure === undefined) this.#schedule(queue);
+      else this.#fail(now, { queue, tasks: queue.tasks.splice(0) }, failure);
     });
-  }
-
-  /** A read that waits for a lock fails too, because recovery must write. */
-  #failExceptReads(now: Millis, batch: Pick<Batch, "queue" | "tasks">, failure: Failed): void {
-    const { queue, tasks } = batch;
-    const isKept = (task: KeyTask): boolean => isRead(task) && !task.hasMetLock;
-    queue.tasks = [...tasks.filter(isKept), ...queue.tasks];
-    this.#fail(now, { queue, tasks: tasks.filter((task) => !isKept(task)) }, failure);
   }
 
   #refusalFor(partition: Partition, home: string): Failed | undefined {
@@ -455,12 +359,7 @@ export class Leader {
   }
 
   #isLeading({ partition, term }: Batch): boolean {
-    const { elections, ring, isComplete } = this.#deps;
-    const isCurrent =
-      term.ballot === noBallot
-        ? term.epoch === ring().state.epoch
-        : elections.termOf(partition) === term;
-    return isCurrent && isComplete(partition);
+    return this.#deps.elections.termOf(partition) === term && this.#deps.isComplete(partition);
   }
 
   /**
@@ -511,15 +410,14 @@ export class Leader {
   }
 
   /** Applies the batch. Returns its outcome if it is ready and needs no write. */
-  #apply(now: Millis, batch: Batch, found: Stored): BatchOutcome | undefined {
+  #apply(now: Millis, batch: Batch, stored: Stored): BatchOutcome | undefined {
     const { self, wallTime } = this.#deps;
-    const stored = this.#withDueExpiry(now, batch, found);
     const { versions } = stored;
     const ring = this.#deps.ring();
     // A merge would discard this term's writes. A record can outlast every promise of its ballot
     // while the cluster has no consistent bucket, because rebuilds are then not fenced.
     const stamp = stampOf(versions);
-    if (stamp !== undefined && stamp.actor > batch.term.ballot && batch.term.ballot !== noBallot) {
+    if (stamp !== undefined && stamp.actor > batch.term.ballot) {
       this.#deps.promises.raise(batch.partition, stamp.actor);
       this.#retry(batch);
       return undefined;
@@ -541,7 +439,6 @@ export class Leader {
       bucketEpoch: bucket?.consistency?.createdIn ?? 0,
       gcRound: stored.round,
       acks: majorityOf(ring.localOwners(batch.partition)),
-      isSole: batch.isSole,
     };
     const interrupted = this.#interrupted.get(batch.queue);
     if (interrupted !== undefined) {
@@ -551,17 +448,6 @@ export class Leader {
     const lock = lockOf(versions, options.bucketEpoch);
     if (lock !== undefined || tookAll) return this.#applySteps(now, batch, stored, options, lock);
     return this.#evaluate(now, batch, stored, options);
-  }
-
-  /** Reads see no record while the write of its expiry is postponed, and so have nothing to write. */
-  #withDueExpiry(now: Millis, { queue, tasks, isSole }: Batch, stored: Stored): Stored {
-    const [{ key }, expiries] = [queue, this.dueExpiries];
-    expiries.dropIfReplaced(key, stored.versions);
-    if (isSole) expiries.addIfExpired(key, stored.versions, this.#deps.wallTime(now));
-    if (!expiries.has(key)) return stored;
-    const onlyReads = isSole && !this.#interrupted.has(queue) && tasks.every(isRead);
-    const isHidden = onlyReads && expiries.isPostponed(now, key, stored.versions);
-    return { ...stored, versions: isHidden ? noVersions : expiries.apply(key, stored.versions) };
   }
 
   /** Runs the batch's steps, or else the reads that pass a read lock. Queues its other tasks again. */
@@ -722,12 +608,6 @@ export class Leader {
   ): void {
     const { rounds, elections, ring, self, peers } = this.#deps;
     const { partition, term, queue, tasks } = batch;
-    if (term.ballot === noBallot) {
-      this.#needingTerm.add(queue);
-      queue.tasks = [...tasks, ...queue.tasks];
-      this.#schedule(queue);
-      return;
-    }
     const write = { stamp: stampOf(versions)!, waiters: undefined, isCommitted: false };
     for (const [index, task] of tasks.entries()) {
       task.mayBeApplied = outcome.hasChanged[index]!;
@@ -758,7 +638,6 @@ export class Leader {
         if (mayBeRefusedByAll(at, round, peers)) return undefined;
         if (!write.isCommitted && hasMajority(round)) {
           write.isCommitted = true;
-          this.dueExpiries.delete(queue.key);
           this.#answer(at, batch, outcome);
           endWrite(queue, true);
         }
@@ -793,11 +672,7 @@ export class Leader {
   /** Confirms the ballot for batches of one partition that only read. */
   #confirm(now: Millis, group: readonly [Batch, BatchOutcome][]): void {
     const { rounds, ring } = this.#deps;
-    const { partition, term, isSole } = group[0]![0];
-    if (isSole) {
-      for (const [batch, outcome] of group) this.#succeed(now, batch, outcome);
-      return;
-    }
+    const { partition, term } = group[0]![0];
     const confirmation = rounds.start(now, {
       request: { kind: "promise", id: rounds.nextId(), partition, ballot: term.ballot },
       deadlineAt: Math.max(...group.map(([{ tasks }]) => latestDeadlineOf(tasks))),
@@ -822,29 +697,20 @@ export class Leader {
   #answer(now: Millis, { tasks }: Batch, { results }: BatchOutcome): void {
     for (const [index, task] of tasks.entries()) {
       const result = results[index]!;
-      if (result.kind === "failed" && result.code === "PRECONDITION_FAILED")
-        this.#deps.effects.notice({ kind: "condition-refused" });
-      else if (isResolve(task.command)) {
-        const isUnknown = result.kind === "step" && result.outcome !== "cancelled";
-        const outcome = result.kind !== "step" ? "applied" : isUnknown ? "unknown" : "cancelled";
-        this.#deps.effects.notice({ kind: "write-resolved", outcome });
-      }
+      noticeResult(this.#deps.effects, task.command, result);
       task.finish(now, result);
     }
   }
 
   #continue(queue: KeyQueue): void {
-    if (queue.latch !== undefined) queue.latch.take(queue);
-    else if (!this.#queues.release(queue)) this.#schedule(queue);
+    if (!this.#queues.release(queue)) this.#schedule(queue);
   }
 
   /** Fails the tasks that needed the write, and retries the others. */
   #onWriteFailed(now: Millis, batch: Batch, round: Round): void {
     const changed = batch.tasks.filter(({ mayBeApplied }) => mayBeApplied);
     if (changed.length === 0 && isShortOfSpace(round)) {
-      if (batch.isSole && this.dueExpiries.postpone(now, batch.queue.key))
-        this.#failExceptReads(now, batch, restampFailureOf(round));
-      else this.#fail(now, batch, restampFailureOf(round));
+      this.#fail(now, batch, restampFailureOf(round));
       return;
     }
     const failure = batch.isResumed ? uncertainWriteFailureOf(round) : writeFailureOf(round);
@@ -908,28 +774,6 @@ function isRead({ command }: KeyTask): boolean {
   return isReadOnly(command);
 }
 
-function backgroundRead(now: Millis, key: Key): KeyTask {
-  const deadlineMs = deadlineMsDefault;
-  const task = {
-    command: { kind: "get", key, r: undefined, strict: false, deadlineMs, trace: false } as const,
-    deadlineAt: now + deadlineMs,
-    isAnswered: false,
-    mayBeApplied: false,
-    hasMetLock: false,
-    finish: (): void => {
-      task.isAnswered = true;
-    },
-    // It ends instead, so that it cannot depose a better owner.
-    handOver: (): boolean => true,
-  };
-  return task;
-}
-
 function isDelete({ command }: KeyTask): boolean {
   return command.kind === "update" && command.update.kind === "delete";
-}
-
-function bucketDropped(bucket: string): Failed {
-  const message = `bucket ${JSON.stringify(bucket)} was dropped while the request waited; retry`;
-  return failed("NOT_READY", message, { retry: "reroute" });
 }

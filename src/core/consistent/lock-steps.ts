@@ -74,6 +74,12 @@ export function lockOf(stored: Versions, bucketEpoch: number): Lock | undefined 
   };
 }
 
+/** Returns the commit record of the lock's transaction, if the record of its primary has one. */
+export function committedWritesOf(lock: Lock, primary: Versions): readonly KeyWrite[] | undefined {
+  const decision = lockOf(primary, lock.bucketEpoch);
+  return decision && isSameOperation(decision.attempt, lock.attempt) ? decision.writes : undefined;
+}
+
 /** A time in the future comes from a wrong clock. */
 export function isStale({ time }: Lock, wallTime: Millis): boolean {
   return Math.abs(wallTime - time) >= staleLockMs;
@@ -249,7 +255,7 @@ export class LockableKey {
     };
   }
 
-  /** Follows `reserve` in a one-phase commit. Returns the new record, or undefined if none is needed. */
+  /** Follows `reserve` in the executor, which stores no lock. Returns the new record, or undefined if none is needed. */
   commit(change: KeyChange): Versions | undefined {
     const { written, receipts, response } = change;
     if (!written && !receipts && !response && !this.#hasExpired) return undefined;

@@ -17,8 +17,13 @@ export const promisesRecordName = "ballots";
 const ballotCodec: Codec<Ballot> = { write: (w, one) => w.hex(one, 8), read: (r) => r.actor() };
 const promisesRecord = storedRecord(1, list(ballotCodec, 8));
 
+export interface PromisesDeps extends NodeContext {
+  /** Its ballot counts as promised in every partition. It saves that promise before it writes. */
+  readonly executor?: { readonly ballot: Ballot } | undefined;
+}
+
 export class Promises {
-  readonly #deps: NodeContext;
+  readonly #deps: PromisesDeps;
   /** Undefined until loaded. Takes effect at once, although a reply must wait for the disk. */
   #promised: Ballot[] | undefined;
   #saved: readonly Ballot[] = [];
@@ -26,7 +31,7 @@ export class Promises {
   #isSaving = false;
   #saveFailure: Failed | undefined;
 
-  constructor(deps: NodeContext) {
+  constructor(deps: PromisesDeps) {
     this.#deps = deps;
   }
 
@@ -51,7 +56,9 @@ export class Promises {
   }
 
   of(partition: Partition): Ballot {
-    return this.#promised?.[partition] ?? noBallot;
+    const promised = this.#promised?.[partition] ?? noBallot;
+    const lowest = this.#deps.executor?.ballot ?? noBallot;
+    return promised > lowest ? promised : lowest;
   }
 
   /** Promises the ballot unless a higher one is promised. Returns true if the disk has that promise. */
@@ -62,7 +69,7 @@ export class Promises {
   }
 
   get highest(): Ballot {
-    return highestBallot(this.#promised ?? []);
+    return highestBallot([...(this.#promised ?? []), this.of(0)]);
   }
 
   /** Promises a ballot above this one in every partition, and calls `done` after the save. */
@@ -81,7 +88,7 @@ export class Promises {
 
   #startSave(): void {
     const waiters = this.#waiters.splice(0);
-    const promised = [...(this.#promised ?? [])];
+    const promised = (this.#promised ?? []).map((_, partition) => this.of(partition));
     const bytes = promisesRecord.encode(promised);
     this.#isSaving = true;
     this.#deps.effects.store(
@@ -99,6 +106,16 @@ export class Promises {
   }
 }
 
+export function encodePromises(ballots: readonly Ballot[]): Uint8Array {
+  return promisesRecord.encode(ballots);
+}
+
+/** Returns undefined if the record exists but cannot be read. */
+export function highestPromiseIn(saved: Uint8Array | undefined): Ballot | undefined {
+  const ballots = saved === undefined ? [] : promisesRecord.decode(saved);
+  return ballots && highestBallot(ballots);
+}
+
 /**
  * Returns the record for a node that is restored from a checkpoint. The nodes' checkpoints are not
  * simultaneous, so one may hold writes of a ballot that a majority has not seen and would use again.
@@ -108,7 +125,7 @@ export function promisesAfterRestore(
   ring: RingState,
   wallTime: Millis,
 ): Uint8Array {
-  const highest = highestBallot(promisesRecord.decode(saved) ?? []);
+  const highest = highestPromiseIn(saved) ?? noBallot;
   const ballot = ballotAfterRestore(highest, ring.epoch, wallTime);
   return promisesRecord.encode(ring.owners.map(() => ballot));
 }

@@ -52,8 +52,8 @@ export interface BatchOptions extends ReceiptOptions {
   /** The round of tombstone GC in which the record was read. */
   readonly gcRound: number;
   readonly acks: number;
-  /** The leader is a sole member, so its record is on a majority whatever its ballot. */
-  readonly isSole: boolean;
+  /** Set by the executor, whose record is on a majority whatever its ballot. */
+  readonly isOnlyCopy?: true;
 }
 
 export interface BatchOutcome {
@@ -85,8 +85,8 @@ export function isSettled(stored: Versions, ballot: Ballot): boolean {
 }
 
 /** True if the record may be on a minority, or may have a successor there. */
-export function needsRestamp(stored: Versions, { term, isSole }: BatchOptions): boolean {
-  return !isSole && !isEmpty(stored) && !isSettled(stored, term.ballot);
+export function needsRestamp(stored: Versions, { term, isOnlyCopy }: BatchOptions): boolean {
+  return !isOnlyCopy && !isEmpty(stored) && !isSettled(stored, term.ballot);
 }
 
 /**
@@ -167,7 +167,7 @@ export function applyBatch(
   // An earlier leader's write may be on a minority, and a later leader's clock may be slower. So a
   // value or an expiry is revealed only after this leader has written it.
   const isUnsettled = needsRestamp(stored, options);
-  const isExpiryUnwritten = hasExpired && !(options.isSole && found.expiresAt === sealedExpiry);
+  const isExpiryUnwritten = hasExpired && !(options.isOnlyCopy && found.expiresAt === sealedExpiry);
   const mustRestamp = isExpiryUnwritten || isUnsettled || lockSiblingOf(stored) !== undefined;
   const hasChanged = steps.map((step) => step.kind === "step" && step.written !== undefined);
   const currentRevision = (): string => {

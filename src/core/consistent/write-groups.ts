@@ -29,7 +29,7 @@ export interface WriteGroupsDeps {
 }
 
 /** A group is refused unless it has started after this time, because it delays other requests. */
-const startWithinMs = 500;
+export const startWithinMs = 500;
 /** A member that arrives this long after its group was refused is refused without a wait. */
 const refusedGroupMs = 2_000;
 
@@ -42,11 +42,6 @@ export class WriteGroups {
 
   constructor(deps: WriteGroupsDeps) {
     this.#deps = deps;
-  }
-
-  /** True if no group has yet to start, or was refused recently. */
-  get isEmpty(): boolean {
-    return this.#groups.size === 0;
   }
 
   /** Returns false if the task belongs to no group. */
@@ -203,10 +198,8 @@ class Member implements KeyTask {
     const { members, waiters } = group;
     waiters.push(onDecided);
     if (step.kind === "failed") this.#ownFailure = step;
-    // The connection would send the remaining commands again, after the group's other writes.
-    const isComplete = step.kind === "step" && step.replies?.length === commandCountOf(command);
     if (group.state === "refused") group.notify(group);
-    else if (!isComplete) group.decide("refused");
+    else if (!isCompleteStep(command, step)) group.decide("refused");
     else if (waiters.length === members.length)
       group.decide(members.some(({ isAnswered }) => isAnswered) ? "refused" : "started");
   }
@@ -216,12 +209,14 @@ class Member implements KeyTask {
   }
 }
 
-function commandCountOf(command: OwnerCommand): number {
+/** False if the connection would send some of the commands again, after the group's other writes. */
+export function isCompleteStep(command: OwnerCommand, step: Steps[number]): boolean {
   const update = command.kind === "update" ? command.update : undefined;
-  return update?.kind === "redis" ? update.transactions.length : 0;
+  const commandCount = update?.kind === "redis" ? update.transactions.length : 0;
+  return step.kind === "step" && step.replies?.length === commandCount;
 }
 
-const groupRefusal = failed(
+export const groupRefusal = failed(
   "NOT_READY",
   "another write of the pipeline was delayed or refused; retry",
   { retry: "repeat" },

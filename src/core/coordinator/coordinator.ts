@@ -91,6 +91,7 @@ interface ReplicaReply {
 export class Coordinator {
   readonly forwarder: Forwarder;
   readonly watches: WatchRequests;
+  readonly reservations = new Reservations();
   readonly #deps: RequestDeps;
   readonly #pendingRequests = new NumberTable<PendingRequest>();
   /** Snapshot of the pending request IDs, oldest first. `#oldestAnswered` scans it. */
@@ -99,7 +100,6 @@ export class Coordinator {
   /** Holds IDs, not requests, so that a finished request can be freed before its timer fires. */
   readonly #timers = new TimerWheel<RequestId>();
   readonly #startTimes = new Float64Array(startTimeHistorySize);
-  readonly #reservations = new Reservations();
   readonly #contendedKeys: ContendedKeys;
   readonly #ordinaryQueues = { submit: (task: KeyTask) => this.#submit(task, false) };
   readonly #consistentQueues = { submit: (task: KeyTask) => this.#submit(task, true) };
@@ -346,7 +346,7 @@ export class Coordinator {
     this.#readShedder.tick(now);
     this.#writeShedder.tick(now);
     this.#ordinaryUpdates.tick(now);
-    this.#reservations.tick(now);
+    this.reservations.tick(now);
     this.#contendedKeys.tick(now);
     this.#deps.backlogs.tick(now);
     this.forwarder.tick(now);
@@ -362,7 +362,7 @@ export class Coordinator {
     this.forwarder.sampleWaits(sample);
     this.#readShedder.sampleWaits(sample);
     this.#writeShedder.sampleWaits(sample);
-    this.#reservations.sampleWaits(sample);
+    this.reservations.sampleWaits(sample);
     this.#deps.leader.sampleWaits(sample);
     // Updates and listings wait for what their gets and puts wait for, so they come last.
     this.#ordinaryUpdates.sampleWaits(sample);
@@ -446,10 +446,6 @@ export class Coordinator {
     return withoutOldCursor(command, reply, (next) =>
       this.#admitRequest(Math.max(this.#now, this.#deps.loop.now), next, reply, origin),
     );
-  }
-
-  isReserved(key: Key): boolean {
-    return this.#reservations.has(key);
   }
 
   #shedderOf({ key }: Admission): LoadShedder {
@@ -555,7 +551,7 @@ export class Coordinator {
     const first = peers.firstOwnerOf(ring().partitionOf(command.key)) ?? self;
     if (origin.mayForward && first !== self)
       this.#forward(now, { ...command, fastest: first }, answer, origin.caller);
-    else if (!this.#reservations.affects(command)) this.#routeRequest(now, command, answer, origin);
+    else if (!this.reservations.affects(command)) this.#routeRequest(now, command, answer, origin);
     else {
       const finish = (_: Millis, result: Result): void => {
         request.isAnswered = true;
@@ -563,7 +559,7 @@ export class Coordinator {
       };
       const request = { command, deadlineAt: now + command.deadlineMs, isAnswered: false, finish };
       this.#unansweredCount += 1;
-      this.#reservations.submit(now, request, () => {
+      this.reservations.submit(now, request, () => {
         this.#unansweredCount -= 1;
         const put = this.#withRemainingTime(now, command);
         this.#routeRequest(this.#now, put, (result) => finish(this.#now, result), origin);
@@ -575,11 +571,11 @@ export class Coordinator {
   #submit(task: KeyTask, isConsistent: boolean): void {
     const { command } = task;
     const queues = isConsistent ? this.#deps.leader : this.#ordinaryUpdates;
-    if (!this.#reservations.affects(command)) queues.submit(task);
+    if (!this.reservations.affects(command)) queues.submit(task);
     else {
       if (command.kind === "get" && !isConsistent)
         this.#contendedKeys.announce(this.#now, command.key);
-      this.#reservations.submit(this.#now, task, () => queues.submit(task));
+      this.reservations.submit(this.#now, task, () => queues.submit(task));
     }
   }
 

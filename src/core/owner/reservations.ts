@@ -13,6 +13,7 @@ import { type Key, toMapKey } from "../../model/base/key.ts";
 import { reservationMsMax } from "../../model/base/limits.ts";
 import { isTransactionStep } from "../../model/updates/transaction-step.ts";
 import {
+  type AtomicCommand,
   isReadOnly,
   type OwnerCommand,
   type PutCommand,
@@ -22,7 +23,7 @@ import { timeoutCheckIntervalMs } from "../requests/pending-request.ts";
 import type { WaitSample } from "../requests/waits.ts";
 
 export interface KeyRequest {
-  readonly command: OwnerCommand | PutCommand;
+  readonly command: OwnerCommand | PutCommand | AtomicCommand;
   readonly deadlineAt: Millis;
   readonly isAnswered: boolean;
   finish(now: Millis, result: Result): void;
@@ -56,10 +57,10 @@ export class Reservations {
   }
 
   /** Calls `run` now or later, or else finishes the request. Requires `affects`. */
-  submit(now: Millis, request: KeyRequest, run: () => void): void {
+  submit(now: Millis, request: KeyRequest, run: () => void, of = request.command.key): void {
     // Most of the timeout remains for the request itself.
     const waitsUntil = now + Math.min(reservationMsMax, (request.deadlineAt - now) / 3);
-    const key = this.#keyOf(request.command.key);
+    const key = this.#keyOf(of);
     key.add(now, { request, run, waitsUntil });
     key.advance(now);
   }
@@ -111,7 +112,7 @@ class ReservedKey {
       const { id, durationMs, ageMs } = command.reservation!;
       this.#addRead({ id, durationMs, callBeganAt: now - ageMs, arrivedAt: now, ...waiter });
     } else if (holder === undefined || endsTransaction(command)) waiter.run();
-    else if (command.reservationId === holder.id) {
+    else if (command.kind !== "atomic" && command.reservationId === holder.id) {
       this.#ready.push(waiter);
       this.#release();
     } else {

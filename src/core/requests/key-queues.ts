@@ -42,8 +42,6 @@ export interface KeyQueue {
   uncommitted: UncommittedWrite | undefined;
   /** The leader's latest batch found a read lock, so a read anywhere in the queue can run. */
   hasReadLock: boolean;
-  /** The transaction that has the queue, or gets it after the running batch (consistent/latches.ts). */
-  latch: { take(queue: KeyQueue): void } | undefined;
 }
 
 interface UncommittedWrite {
@@ -71,7 +69,6 @@ export class KeyQueues {
       step: "queue",
       uncommitted: undefined,
       hasReadLock: false,
-      latch: undefined,
     };
     this.#queues.set(key, queue);
     return queue;
@@ -83,22 +80,21 @@ export class KeyQueues {
 
   /** The tasks behind a running batch wait in a queue, unless a transaction or an election blocks the key. */
   sampleWaits(sample: WaitSample): void {
-    for (const { tasks, batch, step, latch } of this.#queues.values()) {
+    for (const { tasks, batch, step } of this.#queues.values()) {
       const running = typeof step === "string" ? sample.here(step) : step.waitsIn(sample);
       const queued = step === "election" ? running : sample.here("queue");
       for (const { command, isAnswered } of batch?.tasks ?? [])
         if (!isAnswered) sample.set(command, running);
       for (const { command, isAnswered, hasMetLock } of tasks)
-        if (!isAnswered) sample.set(command, hasMetLock || latch ? sample.here("lock") : queued);
+        if (!isAnswered) sample.set(command, hasMetLock ? sample.here("lock") : queued);
     }
   }
 
-  /** Removes the queue, or passes it to its latch, and returns true, unless a task is waiting in it. */
+  /** Removes the queue and returns true, unless a task is waiting in it. */
   release(queue: KeyQueue): boolean {
     if (queue.tasks.length > 0) queue.tasks = queue.tasks.filter(({ isAnswered }) => !isAnswered);
     if (queue.tasks.length > 0) return false;
-    queue.latch?.take(queue);
-    return queue.latch !== undefined || this.#queues.delete(queue.key);
+    return this.#queues.delete(queue.key);
   }
 }
 

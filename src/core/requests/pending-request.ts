@@ -15,7 +15,6 @@ import { findBucket } from "../../model/ring/buckets.ts";
 import type { RingView } from "../../model/ring/ring.ts";
 import type { BucketResolver, RingState } from "../../model/ring/ring-state.ts";
 import { batchWorkBytesMax } from "../../model/updates/batch-work.ts";
-import type { Versions } from "../../model/versions/versions.ts";
 import type {
   AtomicCommand,
   Command,
@@ -24,6 +23,7 @@ import type {
   ResultCallback,
 } from "../../protocol/commands.ts";
 import type { ReplicaMessage } from "../../protocol/messages.ts";
+import type { ExecutorView } from "../consistent/executions.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { PeerClocks } from "../peers/peer-clocks.ts";
@@ -93,10 +93,8 @@ export interface CoordinatorDeps extends NodeContext {
     submit(task: KeyTask): void;
     prepare(now: Millis, key: Key): void;
     sampleWaits(sample: WaitSample): void;
-    readonly dueExpiries: {
-      has(key: Key): boolean;
-      apply(key: Key, stored: Versions): Versions;
-    };
+    readonly executions: { readonly isActive: boolean };
+    readonly dueExpiries: ExecutorView["dueExpiries"];
   };
 }
 

@@ -17,7 +17,6 @@ import type { Key } from "../../model/base/key.ts";
 import { nameOfKey } from "../../model/base/unmerged-keys.ts";
 import type { TimedWait, Wait, WaitCause } from "../../model/base/wait-causes.ts";
 import { type Command, opOf, type Result } from "../../protocol/commands.ts";
-import type { PageWrite } from "../../protocol/page-write.ts";
 import type { EffectSink } from "../events.ts";
 import { subjectOf, WaitSample } from "./waits.ts";
 
@@ -112,22 +111,6 @@ export class SlowRequests {
         });
       answer(result, main);
     };
-  }
-
-  /** Like `track`, for the page of a sole member. It is one request, whose subject is its list of keys. */
-  trackPage(call: PageWrite): PageWrite {
-    const start = this.#begin();
-    const done: PageWrite["done"] = (result) => {
-      const main = this.#end(start, call.keys, false);
-      const ms = this.#deps.loop.now - start.at;
-      if (ms >= this.#thresholdMs) {
-        const op = call.updates?.some(({ kind }) => kind === "set") ? "put" : "delete";
-        const code = "kind" in result ? result.code : "OK";
-        this.#report({ op, key: call.keys[0]!, ms, code, main });
-      }
-      call.done(result);
-    };
-    return { ...call, done };
   }
 
   /** Call after a read that needed no event, and so has waited only for this node's store. */

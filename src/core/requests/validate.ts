@@ -16,7 +16,12 @@ import {
 import { checkPartitionKey, checkRowRange } from "../../model/base/rows.ts";
 import type { SnapshotPlan } from "../../model/base/snapshot.ts";
 import { type Append, checkLogName } from "../../model/updates/append.ts";
-import { checkHeadWrites, checkTransactionSize, withIndex } from "../../model/updates/atomic.ts";
+import {
+  checkHeadWrites,
+  checkTransactionSize,
+  type KeyOperation,
+  withIndex,
+} from "../../model/updates/atomic.ts";
 import { checkBatchSize } from "../../model/updates/atomic-batch.ts";
 import { isMergedObject } from "../../model/updates/patch.ts";
 import { isStepOrRead } from "../../model/updates/transaction-step.ts";
@@ -149,6 +154,14 @@ function validateAtomic(command: CommandOf<"atomic">): Failed | undefined {
   const first = operations[0]?.update;
   if (idempotency?.isKeyWrite && (operations.length > 1 || !first || first.kind === "append"))
     return failed("INVALID_ARGUMENT", "a write of one key has one update");
+  return validateOperations(operations, partSizes);
+}
+
+/** `partSizes` is set for a batch of transactions. */
+export function validateOperations(
+  operations: readonly KeyOperation[],
+  partSizes?: readonly number[],
+): Failed | undefined {
   const refusal = partSizes
     ? checkBatchSize(operations, partSizes)
     : checkTransactionSize(operations);

@@ -6,7 +6,6 @@ import { type Key, toMapKey } from "../../model/base/key.ts";
 import { entryKeyOf, nextEntriesOf } from "../../model/updates/append.ts";
 import type { AttemptId, LockedKey, LockWrite } from "../../model/updates/transaction-step.ts";
 import type { KeyState } from "../../model/updates/update.ts";
-import type { Latch } from "../consistent/latches.ts";
 import type { Transaction } from "./transaction.ts";
 
 export class Attempt {
@@ -19,8 +18,6 @@ export class Attempt {
   readonly arrivedAt: Millis;
   /** The member whose deadlines are those of the steps. */
   readonly latest: Transaction;
-  /** Set if the attempt commits in one phase. `locked` then has the keys as the latch has read them. */
-  latch: Latch | undefined;
   readonly locked = new Map<string, LockedKey>();
   /** The keys for which the attempt requests read locks. The commit writes none of them. */
   readNames: Set<string> | undefined;
@@ -63,7 +60,7 @@ export class Attempt {
     this.latest = members.reduce((a, b) => (b.deadlineAt > a.deadlineAt ? b : a));
   }
 
-  /** Call before the first lock. A latch needs no order. */
+  /** Call before the first lock. The executor needs no order. */
   sortKeys(): void {
     const { keys, names } = this;
     const order = [...keys.keys()].sort((a, b) => compare(keys[a]!.bytes, keys[b]!.bytes));

@@ -18,11 +18,13 @@ import { toMapKey } from "../../model/base/key.ts";
 import { transactionLimits } from "../../model/base/limits.ts";
 import { missingHead, nextEntriesOf } from "../../model/updates/append.ts";
 import {
+  applyOperations,
   checkPatchWork,
   checkValueBytes,
   oldValueBytesIn,
   type TransactionInput,
 } from "../../model/updates/atomic.ts";
+import { applyParts } from "../../model/updates/atomic-batch.ts";
 import { BatchWork, repliesPerBatch } from "../../model/updates/batch-work.ts";
 import type { IdempotentResponse } from "../../model/updates/idempotency.ts";
 import { objectOf } from "../../model/updates/patch.ts";
@@ -33,6 +35,7 @@ import { earlierKeyVersion } from "../../model/versions/ballots.ts";
 import type { AtomicCommand, Result } from "../../protocol/commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
+import { evaluateIdempotent } from "./idempotent.ts";
 import { expirySkewMsMax, partCountOf, type Transaction } from "./transaction.ts";
 
 /** What a transaction does, given the state of its keys. */
@@ -62,7 +65,7 @@ export interface EvaluationDeps {
   /** Writes that the commit makes although no member has asked for them. */
   readonly raisedHeads: ReadonlyMap<string, KeyState> | undefined;
   /** As of the last lock, because the time that a script runs does not make its transaction late. */
-  readonly lateCheck: LateCheck;
+  readonly lateCheck: LateCheck | undefined;
   /** The time from the request of the first lock to the reply of the last. */
   readonly lockingMs: Millis;
   checkTimeToCommit(member: Transaction): Failed | undefined;
@@ -312,14 +315,30 @@ export class GroupEvaluation {
     const fences = writeId && keys.get(toMapKey(key))!.fences;
     if (fences && isUsed(writeId, fences)) return usedIdFailure();
     const { lateCheck } = this.#deps;
+    if (sent === undefined || lateCheck === undefined) return undefined;
     let writtenAt = 0;
     for (const one of keys.values()) writtenAt = Math.max(writtenAt, one.writtenAt);
     const write = { kind: "consistent", writtenAt, hasCallerClosed: hasCallerClosed?.() } as const;
     // A Redis client sends the transaction again on a new connection.
     const mayBeResent = redis !== undefined && write.hasCallerClosed;
-    const isLate = sent && (mayBeResent || lateCheck.verdict(sent, write) === "refuse");
+    const isLate = mayBeResent || lateCheck.verdict(sent, write) === "refuse";
     return isLate ? lateCheck.refusal(sent) : undefined;
   }
+}
+
+/** Evaluates a transaction that has no Redis commands. */
+export function evaluateOperations(command: AtomicCommand, input: TransactionInput): Evaluation {
+  const { operations, partSizes, idempotency } = command;
+  if (idempotency !== undefined) return evaluateIdempotent(command, idempotency, input);
+  if (partSizes === undefined) {
+    const outcome = applyOperations(operations, input);
+    if (outcome.kind === "failed") return { result: outcome, written: new Map() };
+    return { result: { kind: "atomic", results: outcome.results }, written: outcome.written };
+  }
+  const outcome = applyParts(operations, partSizes, input);
+  if (outcome.kind === "failed") return { result: outcome, written: new Map() };
+  const { results, failures, written, versions } = outcome;
+  return { result: { kind: "atomic", results, failures }, written, versions };
 }
 
 /**

@@ -27,9 +27,6 @@
  * The key of an appended entry depends on its log's head (updates/append.ts). So step 1 ends by locking the
  * next entry for each append. These locks are out of key order, and therefore never wait. A member whose
  * log needs a search for its highest entry leaves the group until that search has ended (log-heads.ts).
- *
- * A sole member first tries a one-phase commit (consistent/latches.ts). It latches the keys in memory
- * instead of step 1, and stores the new records in one atomic write instead of steps 3 and 4.
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -54,7 +51,6 @@ import type {
   LockedKey,
   LockWrite,
 } from "../../model/updates/transaction-step.ts";
-import type { CommitOutcome, Latches } from "../consistent/latches.ts";
 import { staleLockMs, versionsPerLock } from "../consistent/lock-steps.ts";
 import type { NodeContext } from "../node-context.ts";
 import { LateCheck } from "../requests/late-writes.ts";
@@ -78,7 +74,6 @@ export interface GroupDeps extends NodeContext, StepSender {
   /** The time of the current event. */
   now(): Millis;
   readonly evaluate: Evaluate;
-  readonly latches: Pick<Latches, "acquire">;
   /** Runs the callback at the end of the current event. */
   defer(callback: () => void): void;
   /** A group with these keys has met another group's lock. */
@@ -119,8 +114,6 @@ export class Group {
   readonly #lockOrder = new LockOrder();
   #attempt: Attempt | undefined;
   #hasMetLock = false;
-  /** False once a latch has been refused. */
-  #mayLatch = true;
   #retry: { readonly at: Millis; run(): void } | undefined;
 
   constructor(deps: GroupDeps, scheduler: GroupScheduler, members: readonly Transaction[]) {
@@ -147,42 +140,14 @@ export class Group {
     const attempt = new Attempt(id, this.#deps.now(), [...this.#members]);
     if (this.#attempt !== undefined) this.#scheduler.release(this, attempt.names);
     this.#attempt = attempt;
-    attempt.latch = !this.#mayLatch
-      ? undefined
-      : this.#deps.latches.acquire(this.#deps.now(), {
-          keys: attempt.keys,
-          versionCount: partCountOf([...this.#members]),
-          onRead: (locked) => this.#deps.defer(() => this.#onLatched(attempt, locked)),
-        });
-    if (attempt.latch !== undefined) return;
     attempt.sortKeys();
     if (supports(ring().state, readLocks)) attempt.readNames = readKeyNamesOf(this.#members);
     this.#lockNextKeys(attempt);
   }
 
-  #onLatched(attempt: Attempt, keys: readonly LockedKey[] | undefined): void {
-    if (keys === undefined) {
-      this.#restartWithLocks(attempt);
-      return;
-    }
-    for (const key of keys) attempt.addLocked(attempt.locked.size, key);
-    const refusal = checkValueBytes("old", attempt.oldValueBytes);
-    const entries = this.#addEntries(attempt);
-    if (refusal !== undefined) this.#onTooLarge(attempt, refusal);
-    else if (entries.length > 0) attempt.latch!.add(this.#deps.now(), entries);
-    else this.#evaluate(attempt);
-  }
-
-  #restartWithLocks(attempt: Attempt): void {
-    attempt.phase = "aborted";
-    this.#mayLatch = false;
-    this.start();
-  }
-
   tick(now: Millis): void {
     const [retry, attempt] = [this.#retry, this.#attempt!];
     const { phase, latest } = attempt;
-    if (phase === "evaluating") attempt.latch?.markWaitingRequests();
     if (phase !== "evaluating") this.#checkTimeouts(now, attempt);
     else if (now > latest.deadlineAt && this.#hasWaited(latest)) {
       // The script's result can no longer be committed.
@@ -207,21 +172,19 @@ export class Group {
     for (const { command } of this.#members) sample.set(command, waits);
   }
 
-  #waitsOf({ phase, latch, keys }: Attempt, sample: WaitSample): readonly Wait[] {
+  #waitsOf({ phase, keys }: Attempt, sample: WaitSample): readonly Wait[] {
     if (phase === "evaluating") return sample.here("script");
-    // A latch waits only for this node's store: for an election, an earlier write, its read or its commit.
-    if (latch !== undefined && phase !== "aborted") return sample.here("replica");
     if (this.#retry !== undefined && this.#hasMetLock) return sample.here("lock");
     return keys.flatMap((key) => sample.of(key));
   }
 
-  /** Fails the members whose timeouts are shorter than those of the steps. A latch has no timeout. */
+  /** Fails the members whose timeouts are shorter than those of the steps. */
   #checkTimeouts(now: Millis, attempt: Attempt): void {
     const isCommitting = attempt.phase === "committing";
     const isOutage = attempt.stallsAt === Infinity && !this.#hasMetLock;
     for (const member of this.#members) {
       if (
-        (member === attempt.latest && attempt.latch === undefined) ||
+        member === attempt.latest ||
         (isCommitting
           ? !this.#deps.loop.hasExpired(now, member.deadlineAt)
           : now < member.lockDeadlineAt)
@@ -514,7 +477,7 @@ export class Group {
       if (this.#members.size === 0 && !attempt.raisedHeads) return this.#abort(attempt);
       attempt.writers = new Set([...this.#members].filter((one) => evaluation.hasWritten(one)));
       // The next script can lock its own primary during this commit.
-      if (attempt.latest.groupSizeMax === 1 && attempt.latch === undefined)
+      if (attempt.latest.groupSizeMax === 1)
         this.#scheduler.releaseBeforeCommit(this, attempt.names[0]!);
       this.#commit(attempt, evaluation);
     });
@@ -537,12 +500,6 @@ export class Group {
     for (const name of attempt.readNames ?? [])
       assert(!evaluation.written.has(name), "a commit writes no key under a read lock");
     attempt.phase = "committing";
-    if (attempt.latch !== undefined) {
-      attempt.latch.commit(writes, (outcome) =>
-        this.#deps.defer(() => this.#onOnePhaseCommit(attempt, evaluation, outcome)),
-      );
-      return;
-    }
     const timeoutMs = latest.deadlineAt - this.#deps.now();
     this.#decide(attempt, "commit", writes, (decided) => {
       const failure = decided.kind === "failed" ? decided : undefined;
@@ -563,15 +520,6 @@ export class Group {
     });
   }
 
-  #onOnePhaseCommit(attempt: Attempt, evaluation: GroupEvaluation, outcome: CommitOutcome): void {
-    if (outcome === "refused") this.#restartWithLocks(attempt);
-    else if (outcome !== "committed") this.#onUncertainCommit(attempt, uncertainCommit(outcome));
-    else {
-      for (const member of this.#members) member.answer(evaluation.resultOf(member));
-      this.#scheduler.onEnd(this);
-    }
-  }
-
   /** The next group starts as the primary's unlock is sent, so that its lock shares that write. */
   #onCommitted(attempt: Attempt, evaluation: GroupEvaluation, writes: readonly KeyWrite[]): void {
     const scheduler = this.#scheduler;
@@ -589,9 +537,9 @@ export class Group {
   }
 
   /** The result of a member without writes may depend on the uncertain ones, so it runs again. */
-  #onUncertainCommit({ id, keys, writers, latch }: Attempt, failure: Failed): void {
+  #onUncertainCommit({ id, keys, writers }: Attempt, failure: Failed): void {
     // Otherwise a commit that outlasts a short timeout would block its keys until the locks are stale.
-    if (latch === undefined) this.#deps.recover(keys[0]!, id);
+    this.#deps.recover(keys[0]!, id);
     for (const member of this.#members) {
       if (writers!.has(member)) this.#exclude(member, failure);
       else
@@ -617,11 +565,8 @@ export class Group {
   #abort(attempt: Attempt, delayMs: Millis = 0): void {
     assert(!attempt.mayBeCommitted, "an attempt that may be committed never aborts");
     attempt.phase = "aborted";
-    if (attempt.latch !== undefined) attempt.latch.release();
-    else
-      for (const [index, key] of attempt.keys.entries())
-        if (attempt.locked.has(attempt.names[index]!))
-          unlock(this.#deps, key, attempt.id, undefined);
+    for (const [index, key] of attempt.keys.entries())
+      if (attempt.locked.has(attempt.names[index]!)) unlock(this.#deps, key, attempt.id, undefined);
     for (const member of this.#members)
       if (!this.#hasTime(member.lockDeadlineAt)) this.#exclude(member, keysHeldFailure(member));
     if (delayMs > 0 && this.#members.size > 0) this.#retryLater(() => this.start(), delayMs);
@@ -648,7 +593,7 @@ export class Group {
   }
 }
 
-function checkBucket(ring: RingState, name: string): Failed | undefined {
+export function checkBucket(ring: RingState, name: string): Failed | undefined {
   const consistency = findBucket(ring, name)?.consistency;
   if (consistency !== undefined) return consistency.pending && bucketPending(name);
   return notConsistent(name);

@@ -7,8 +7,6 @@ import { type Key, keyOf, toMapKey } from "../../model/base/key.ts";
 import { deadlineMsDefault, deadlineMsMin } from "../../model/base/limits.ts";
 import type { StoredLock } from "../../model/base/stuck-locks.ts";
 import { resendMs } from "../../model/base/timeouts.ts";
-import { applyOperations, type TransactionInput } from "../../model/updates/atomic.ts";
-import { applyParts } from "../../model/updates/atomic-batch.ts";
 import type { TransactionStep } from "../../model/updates/transaction-step.ts";
 import {
   type AtomicCommand,
@@ -21,34 +19,33 @@ import {
   type UpdateCommand,
 } from "../../protocol/commands.ts";
 import { needsThread } from "../../redis/run.ts";
-import type { Latches } from "../consistent/latches.ts";
 import { type Lock, versionsPerLock } from "../consistent/lock-steps.ts";
 import { describeLockOutage } from "../requests/outages.ts";
 import { validateCommand } from "../requests/validate.ts";
 import type { WaitSample } from "../requests/waits.ts";
 import { EntrySearches } from "./entry-searches.ts";
+import { ExecutedTransactions, type ExecutedTransactionsDeps } from "./executed-transactions.ts";
 import { Forwarding, type ForwardingDeps } from "./forwarding.ts";
-import type { GroupDeps } from "./group.ts";
-import type { Evaluate, Evaluation } from "./group-evaluation.ts";
-import { evaluateIdempotent } from "./idempotent.ts";
+import { checkBucket, type GroupDeps } from "./group.ts";
+import { type Evaluate, evaluateOperations } from "./group-evaluation.ts";
 import { ReadTransactions } from "./read-transactions.ts";
 import { Scheduler } from "./scheduler.ts";
 import { finishCommit, type StepCallback, unlock } from "./steps.ts";
 import { ownLocksAmong, StuckLockRecovery } from "./stuck-locks.ts";
 import { Transaction } from "./transaction.ts";
 
-export interface TransactionsDeps extends ForwardingDeps {
+export interface TransactionsDeps extends ForwardingDeps, ExecutedTransactionsDeps {
   /** The time of the current event. */
   now(): Millis;
   /** Passes a step to its key's leader, or lists a range. May call `answer` synchronously. */
   request(now: Millis, command: UpdateCommand | CommandOf<"range">, answer: ResultCallback): void;
   readonly evaluateRedis: Evaluate;
-  readonly latches: Latches;
 }
 
 export class Transactions {
   readonly #deps: TransactionsDeps;
   readonly #transactionDeps: GroupDeps;
+  readonly #executed: ExecutedTransactions;
   readonly #reads: ReadTransactions;
   readonly #scheduler: Scheduler;
   readonly #forwarding: Forwarding;
@@ -56,7 +53,7 @@ export class Transactions {
   readonly #searches: EntrySearches;
   #lastSequence = 0;
   #runningStepCount = 0;
-  /** The callbacks of the steps and latch operations that have ended. */
+  /** The callbacks of the steps that have ended. */
   #ended: (() => void)[] = [];
   /** When each lock may be recovered again. Infinity while its recovery runs. */
   readonly #recoveries = new Map<string, Millis>();
@@ -76,6 +73,7 @@ export class Transactions {
       recover: (key, attempt) => this.recover(deps.now(), key, { attempt, primary: key.bytes }),
       ...deps,
     };
+    this.#executed = new ExecutedTransactions(deps);
     this.#scheduler = new Scheduler(this.#transactionDeps);
     this.#stuckLocks = new StuckLockRecovery(this.#transactionDeps);
     this.#searches = new EntrySearches({
@@ -99,6 +97,7 @@ export class Transactions {
   get isDrained(): boolean {
     return (
       this.#runningStepCount === 0 &&
+      this.#executed.isDrained &&
       this.#scheduler.isDrained &&
       this.#searches.isDrained &&
       this.#forwarding.isDrained &&
@@ -111,10 +110,17 @@ export class Transactions {
     const answer: ResultCallback = (result) =>
       reply(this.#withPauseAsCause(now, this.#withOutage(given, result)));
     const command = shiftSendTime(given, now, now);
-    const refusal = this.#validate(command);
+    const { executions, ring } = this.#deps;
+    const refusal =
+      this.#validate(command) ??
+      (executions.isActive ? checkBucket(ring().state, command.key.bucket) : undefined);
+    const runAtLeaders = (): void => {
+      if (isReadOnly(command)) this.#reads.request(command, answer, caller);
+      else this.#runWithLocks(this.#newTransaction(command, answer, caller, now));
+    };
     if (refusal !== undefined) answer(refusal);
-    else if (isReadOnly(command)) this.#reads.request(command, answer, caller);
-    else this.#runWithLocks(this.#newTransaction(command, answer, caller));
+    else if (executions.isActive) this.#executed.request(now, command, answer, runAtLeaders);
+    else runAtLeaders();
   }
 
   /** Runs a transaction that another node has forwarded. */
@@ -214,6 +220,7 @@ export class Transactions {
   }
 
   tick(now: Millis): void {
+    this.#executed.tick(now);
     this.#reads.tick(now);
     this.#scheduler.tick(now);
     this.#searches.tick(now);
@@ -256,20 +263,6 @@ export class Transactions {
 }
 
 const none: readonly never[] = [];
-
-function evaluateOperations(command: AtomicCommand, input: TransactionInput): Evaluation {
-  const { operations, partSizes, idempotency } = command;
-  if (idempotency !== undefined) return evaluateIdempotent(command, idempotency, input);
-  if (partSizes === undefined) {
-    const outcome = applyOperations(operations, input);
-    if (outcome.kind === "failed") return { result: outcome, written: new Map() };
-    return { result: { kind: "atomic", results: outcome.results }, written: outcome.written };
-  }
-  const outcome = applyParts(operations, partSizes, input);
-  if (outcome.kind === "failed") return { result: outcome, written: new Map() };
-  const { results, failures, written, versions } = outcome;
-  return { result: { kind: "atomic", results, failures }, written, versions };
-}
 
 function unexpected({ kind }: Result): Failed {
   return failed("INTERNAL", `a step has a result of kind ${kind}`, { applied: "maybe" });

@@ -32,6 +32,9 @@ interface BucketHashing {
   readonly rows: { partitionKey: Uint8Array | undefined; high: number } | undefined;
 }
 
+/** Saves `hasOwnToken` a second MD5 hash of a key that was just hashed or checked. */
+let lastKeyWithOwnToken: Key | undefined;
+
 const defaultHashing: BucketHashing = { prefix: new Uint8Array(0), rows: undefined };
 const hashingOf = memoize(
   (bucket): BucketHashing => ({
@@ -41,6 +44,11 @@ const hashingOf = memoize(
 );
 
 export function keyOf(bucket: string, bytes: Uint8Array): Key {
+  lastKeyWithOwnToken = hashKey(bucket, bytes);
+  return lastKeyWithOwnToken;
+}
+
+function hashKey(bucket: string, bytes: Uint8Array): Key {
   const { prefix, rows } = bucket === "" ? defaultHashing : hashingOf(bucket);
   const { high, low } = md5First64(prefix, bytes);
   if (rows === undefined) return { bucket, bytes, high, low };
@@ -117,7 +125,7 @@ export function isSameKey(a: Key, b: Key): boolean {
  */
 export function hasOwnToken(key: Key): boolean {
   if (key === lastKeyWithOwnToken) return true;
-  const { high, low } = keyOf(key.bucket, key.bytes);
+  const { high, low } = hashKey(key.bucket, key.bytes);
   if (high !== key.high || low !== key.low) return false;
   lastKeyWithOwnToken = key;
   return true;
@@ -133,6 +141,3 @@ export function withWholeKeyToken({ bucket, bytes }: Pick<Key, "bucket" | "bytes
   const { high, low } = md5First64(hashingOf(bucket).prefix, bytes);
   return { bucket, bytes, high, low };
 }
-
-/** A delete checks its key three times, and each check would compute an MD5 hash. */
-let lastKeyWithOwnToken: Key | undefined;

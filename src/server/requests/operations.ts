@@ -18,6 +18,7 @@ import { expireOf, type NewExpiry } from "../../calls/transaction-operations.ts"
 import { chooseWrite, replacementOf } from "../../calls/writes.ts";
 import type { AdminCommandName, AdminReply } from "../../core/admin/command-table.ts";
 import { invalidArgument, toError } from "../../errors.ts";
+import type { Failed } from "../../model/base/failure.ts";
 import { type Key, toMapKey } from "../../model/base/key.ts";
 import { deadlineMsDefault } from "../../model/base/limits.ts";
 import { consistentBucketsOf } from "../../model/ring/consistent-buckets.ts";
@@ -117,6 +118,7 @@ export interface RedisKeys extends Pick<RedisAtomic, "revisions"> {
   readonly keys: readonly Key[];
 }
 
+const deletion = { kind: "delete", condition: undefined } as const;
 const deletesPerBatch = 128;
 
 /** The operations of one authenticated caller. */
@@ -244,8 +246,20 @@ export class Operations {
     const isForbidden = (key: Key): boolean =>
       authorizeCommand(this.#caller.principal, { ...command, key }) !== undefined;
     if (options.w !== undefined || keys.some(isForbidden)) return keys;
-    const results = await this.#requests.writePage(keys, timeoutMsOf(options));
-    return keys.filter((_, index) => results?.[index] === undefined);
+    const { node, keySampler, isDraining } = this.#requests;
+    const results = keys.map((key) =>
+      isDraining ? undefined : node.executor.update(key, deletion),
+    );
+    const commits = new Set(results.flatMap((result) => result?.commit ?? []));
+    const failures = await Promise.all(
+      [...commits].map((one) => new Promise<Failed | undefined>((resolve) => one.onEnd(resolve))),
+    );
+    // An ordinary delete succeeds if the failed commit was applied, and otherwise reports the cause.
+    if (failures.some(Boolean)) return keys;
+    return keys.filter((key, index) => {
+      if (results[index]?.kind === "updated") keySampler.record(true, key.bucket, key.bytes);
+      return results[index]?.kind !== "updated";
+    });
   }
 
   /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */

@@ -14,7 +14,7 @@ import { contextFor } from "../../core/consistent/register.ts";
 import type { BatchedRequest } from "../../core/events.ts";
 import type { PubSubPhase } from "../../core/pubsub/pubsub.ts";
 import type { Subscriptions } from "../../core/pubsub/subscriptions.ts";
-import { ClusterError, isError, toError } from "../../errors.ts";
+import { ClusterError, isError } from "../../errors.ts";
 import { type Failed, failed } from "../../model/base/failure.ts";
 import type { CallerId, Millis, NodeId, RequestId } from "../../model/base/ids.ts";
 import type { Key } from "../../model/base/key.ts";
@@ -22,9 +22,8 @@ import { deadlineMsMin } from "../../model/base/limits.ts";
 import { NumberTable } from "../../model/base/number-table.ts";
 import type { PubSubCall } from "../../model/base/pubsub-messages.ts";
 import { consistentBucketsOf } from "../../model/ring/consistent-buckets.ts";
-import { isSoleMember, type RingState } from "../../model/ring/ring-state.ts";
+import type { RingState } from "../../model/ring/ring-state.ts";
 import { isDecimal } from "../../model/updates/counter.ts";
-import type { Update } from "../../model/updates/update.ts";
 import { isConsistentContext } from "../../model/versions/ballots.ts";
 import { withoutWatermark } from "../../model/versions/watermark-context.ts";
 import {
@@ -41,7 +40,7 @@ import {
   type SendTime,
   type WriteCommand,
 } from "../../protocol/commands.ts";
-import type { PageResults, PageWrite } from "../../protocol/page-write.ts";
+import type { LocalCalls } from "../../protocol/local-calls.ts";
 import {
   authorizeCommand,
   type Caller,
@@ -91,7 +90,7 @@ export interface ServingNode {
   submit(id: RequestId, command: Command, by: string, caller?: CallerId): void;
   /** Like `submit`, but the core runs the commands as one event. */
   submitBatch(requests: readonly BatchedRequest[]): void;
-  writePage(call: PageWrite): void;
+  readonly executor: LocalCalls;
   /** Handles commands that the server intercepts, such as join. Returns false for others. */
   handleLocally(command: CommandOf<"admin">, by: string, answer: ResultCallback): boolean;
 }
@@ -323,36 +322,6 @@ export class RequestService {
       this.#batch = undefined;
       if (batch.length > 0) this.node.submitBatch(batch);
     }
-  }
-
-  /**
-   * Writes distinct keys of one bucket together, without authorization. Deletes them unless it has `updates`.
-   * Returns undefined unless the node is a sole member, and the bucket is consistent.
-   */
-  writePage(
-    keys: readonly Key[],
-    deadlineMs: Millis,
-    updates?: readonly Update[],
-  ): Promise<PageResults> | undefined {
-    const [node, bucket] = [this.#node, keys[0]?.bucket];
-    if (node === undefined || bucket === undefined || this.isDraining) return undefined;
-    const ring = node.ring();
-    if (!isSoleMember(ring, node.id) || !consistentBucketsOf(ring).has(bucket)) return undefined;
-    return new Promise((resolve, reject) => {
-      const id = ++this.#lastRequestId;
-      const settle: PageWrite["done"] = (result) => {
-        this.release();
-        if ("kind" in result) return reject(toError(result));
-        // The caller sends each key without a result again, as a request.
-        for (let i = 0; i < keys.length; i++)
-          if (result[i] !== undefined) this.keySampler.record(true, bucket, keys[i]!.bytes);
-        resolve(result);
-      };
-      this.hold();
-      this.#directCalls.add(id, settle);
-      const done: PageWrite["done"] = (result) => this.#directCalls.take(id) && settle(result);
-      node.writePage({ bucket, keys, updates, deadlineMs, done });
-    });
   }
 
   /** Calls either `call.done`, or `onFailure` if the node is overloaded or stops first. */

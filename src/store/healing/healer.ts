@@ -33,9 +33,7 @@ import type {
   ScrubReport,
 } from "../../model/base/damage.ts";
 import type { Partition } from "../../model/base/ids.ts";
-import type { Key } from "../../model/base/key.ts";
 import type { RingState } from "../../model/ring/ring-state.ts";
-import type { Versions } from "../../model/versions/versions.ts";
 import { decodeRing } from "../../protocol/codec/ring.ts";
 import { kindData, metaKey } from "../encoding/keyspace.ts";
 import { layoutOf } from "../encoding/placement.ts";
@@ -154,8 +152,9 @@ export class Healer {
     else this.#queuedWork.push([work, done]);
   }
 
-  readDirectly(key: Key): Versions | undefined {
-    return this.#queuedWork === undefined ? this.#state.store.readDirectly(key) : undefined;
+  /** They are closed while the store is being replaced. */
+  get newestRecords(): Store["newestRecords"] {
+    return this.#state.store.newestRecords;
   }
 
   deliverOutcomes(): void {

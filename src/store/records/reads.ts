@@ -57,23 +57,6 @@ export class StoreReader {
     }
   }
 
-  /**
-   * Returns undefined if the record may not be durable yet, or if the read fails or must wait.
-   */
-  readDirectly(key: Key): Versions | undefined {
-    const { records, clock } = this.#deps;
-    // The engine shows a write before its sync.
-    if (records.cache.mayHave(key)) return undefined;
-    try {
-      const outcome = this.#readData(key, clock.now());
-      if (!(outcome instanceof Promise)) return outcome.versions;
-      outcome.catch(() => {});
-    } catch {
-      // An ordinary read reports the error.
-    }
-    return undefined;
-  }
-
   async #finishLater(
     read: Promise<StoreOutcome>,
     index: number,

@@ -22,10 +22,6 @@ export interface WriteBatch {
   readonly items: readonly BatchItem[];
   /** True for each item whose data record the engine is known to lack. */
   readonly isAbsent?: readonly boolean[] | undefined;
-  /** If true, the items are stored together, and the failure of one fails all. */
-  readonly isAtomic?: boolean | undefined;
-  /** True for a sole member's write that has no round, and that a joining node therefore gets only by copying. */
-  readonly isUnreplicated?: boolean | undefined;
   /**
    * Changes an item's records with `RecordStore.write`, and may throw. Returns whether the item
    * depends on the records' latest writes, as it does if they already hold its change.
@@ -81,23 +77,10 @@ export class WriteBatches {
         ? [cache.pin(key, selfTarget, batch.isAbsent?.[index] === true)]
         : targets.map((target) => cache.pin(key, target, false)),
     );
-    this.#enqueue(batch, records);
-  }
-
-  #enqueue(batch: WriteBatch, records: RunningBatch["records"]): void {
     this.#unfinishedCount += 1;
     this.#queuedItemCount += records.length;
     this.#queue.push({ batch, records, failed: undefined, waitCount: 1 });
     if (this.#queue.length === 1) this.#runQueued();
-  }
-
-  /** Returns a promise while an unreplicated batch has yet to reach the engine, as behind a slow read. */
-  waitForUnreplicatedBatches(): Promise<void> | undefined {
-    if (!this.#queue.some(({ batch }) => batch.isUnreplicated)) return undefined;
-    return new Promise((resolve) => {
-      const batch = { items: [], apply: () => false, onFailure: () => {}, onDone: () => resolve() };
-      this.#enqueue(batch, []);
-    });
   }
 
   /** Resolves when no batch is queued or waits for a commit. */
@@ -113,13 +96,7 @@ export class WriteBatches {
         void Promise.allSettled(waits).then(() => this.#runQueued());
         return;
       }
-      const running = first;
-      if (!running.batch.isAtomic) this.#apply(running);
-      else
-        this.#store.writeAtomically(() => {
-          this.#apply(running);
-          return running.failed && new ClusterError("CONFLICT", "a write of the batch has failed");
-        });
+      this.#apply(first);
       this.#queue.shift();
       this.#queuedItemCount -= first.records.length;
     }

@@ -48,7 +48,6 @@ import type { StoreContext } from "../store-context.ts";
 import { findAbsentKeys } from "./bulk-merge.ts";
 import type { CachedRecord } from "./record-cache.ts";
 import type { RecordStore } from "./record-store.ts";
-import { replaceBatch } from "./replace-batch.ts";
 import { type BatchItem, WriteBatches } from "./write-batches.ts";
 
 export interface StoreWriterDeps extends StoreContext {
@@ -75,10 +74,6 @@ export class StoreWriter {
 
   idle(): Promise<void> {
     return this.#batches.idle();
-  }
-
-  waitForUnreplicatedBatches(): Promise<void> | undefined {
-    return this.#batches.waitForUnreplicatedBatches();
   }
 
   /** A write that fails does not affect the others. */
@@ -121,9 +116,9 @@ export class StoreWriter {
     this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
   }
 
-  /** Merges a batch of replica writes. Unless it is atomic, a write that fails does not affect the others. */
+  /** Merges a batch of replica writes. A write that fails does not affect the others. */
   replicate(
-    { writes, lwwBuckets, keepsDiscardedExceptIn, isAtomic }: StoreWorkOf<"replicate">,
+    { writes, lwwBuckets, keepsDiscardedExceptIn }: StoreWorkOf<"replicate">,
     done: OutcomeCallback,
     toOutcome: (rejected: RejectedWrite[], changed: number) => StoreOutcome = toReplicated,
     isAbsent?: readonly boolean[],
@@ -137,25 +132,17 @@ export class StoreWriter {
     this.#batches.run({
       items: writes,
       isAbsent,
-      isAtomic,
-      isUnreplicated: isAtomic,
       apply: (index, records) => {
         const { key, versions, round, ballot } = writes[index]!;
         now ??= clock.now();
         const fence = ballot && this.#fenceFor(key, versions, now);
-        const isFenced = fence && ballot < fence;
-        const accepted = this.#dropStaleVersions(records[0]!, versions, round);
-        if (isAtomic && (isFenced || accepted !== versions))
-          throw new ClusterError(
-            "CONFLICT",
-            "a higher ballot or tombstone GC has overtaken the write; retry",
-          );
-        if (isFenced) {
+        if (fence && ballot < fence) {
           rejected.set(index, { index, reason: { kind: "fenced", ballot: fence } });
           return false;
         }
+        const accepted = this.#dropStaleVersions(records[0]!, versions, round);
         if (accepted !== versions) rejected.set(index, { index, reason: { kind: "stale-round" } });
-        const isRestamp = !isAtomic && ballot !== undefined && isRestamped(versions);
+        const isRestamp = ballot !== undefined && isRestamped(versions);
         if (keepsDiscardedExceptIn?.has(key.bucket) === false)
           this.#deps.discarded.beforeMerge(key, records[0]!.state.versions, accepted);
         if (this.#mergeRecord(now, records[0]!, accepted, lwwBuckets, isRestamp)) changed += 1;
@@ -174,16 +161,6 @@ export class StoreWriter {
         outcomes.deliver(done, isNews ? { ...outcome, newlyTooLarge } : outcome);
       },
     });
-  }
-
-  replaceBatch(work: StoreWorkOf<"replace-batch">, done: OutcomeCallback): void {
-    const { records, outcomes, clock, watermarks, partitions } = this.#deps;
-    const now = clock.now();
-    const collect = (key: Key, stored: Versions): Versions =>
-      applyWatermark(stored, watermarks.effectiveAt(partitionOf(key, partitions), now));
-    const fenceFor = (key: Key, record: Versions): Ballot =>
-      this.#fenceFor(key, record, hasExpiringValue(record) ? clock.now() : now);
-    replaceBatch({ records, outcomes, batches: this.#batches, collect, fenceFor }, work, done);
   }
 
   /** Returns true if the key was not listed yet. */
@@ -423,10 +400,6 @@ export class StoreWriter {
     const message = `hint storage for node ${full} is full; restart or remove that node`;
     throw new ClusterError("HINTS_FULL", message);
   }
-}
-
-function hasExpiringValue({ siblings }: Versions): boolean {
-  return siblings.length > 0 && siblings[0]!.expiresAt !== 0;
 }
 
 function toMerged(rejected: readonly RejectedWrite[], changed: number): StoreOutcome {

@@ -13,11 +13,11 @@
  *   since the process started or the wall clock last stepped. It covers older values only after the wall
  *   clock has run for `trustedAfterMs` without a step, as tombstone GC does. Until then they need tombstones.
  * - A horizon covers only records up to one ballot. After a step back, the store fences that ballot when
- *   it gets a value that the horizon would expire early. The leader then writes under a higher ballot.
+ *   it gets a value that the horizon would expire early. The executor or leader then writes under a higher ballot.
  * - The stored time is `leaseMs` ahead of the clock, so that it serves the keys that expire next. The
  *   process applies it only as far as reads have needed, and the next process first waits for that time.
  *
- * Example: at time 1,000, a get finds a value that expired at 900. The leader writes a tombstone, and the
+ * Example: at time 1,000, a get finds a value that expired at 900. The executor writes a tombstone, and the
  * same sync stores the horizon 1,100. At 1,050, a get finds a value that expired at 1,040, and writes nothing.
  */
 
@@ -185,11 +185,14 @@ export class ExpiryHorizons {
     const value = horizons.length === 0 ? undefined : expiringValueOf(versions);
     if (value === undefined || value.expiresAt <= now) return undefined;
     const horizon = horizons.findLast(
-      (one) =>
-        now < Math.max(one.appliedUntil, one.storedUntil - leaseMs) &&
-        covers(one, one.storedUntil, versions, value),
+      (one) => isAheadOf(one, now) && covers(one, one.storedUntil, versions, value),
     );
     return horizon && fenceAbove(horizon.ballot);
+  }
+
+  /** Returns the highest ballot that a horizon covers, among those that the clock has stepped back behind. */
+  ballotAheadOf(now: Millis): Ballot | undefined {
+    return (this.#unsynced ?? this.#horizons).findLast((one) => isAheadOf(one, now))?.ballot;
   }
 
   #periodAt(now: Millis): SteadyPeriod {
@@ -226,6 +229,10 @@ function expiringValueOf(versions: Versions): Sibling | undefined {
   if (siblings.length !== 1 || siblings[0]!.expiresAt <= sealedExpiry) return undefined;
   // The digest includes an expiry time that an ordinary bucket has set after a drop.
   return siblings[0]!.expirySetAt === undefined ? storedValueOf(versions) : undefined;
+}
+
+function isAheadOf({ appliedUntil, storedUntil }: Horizon, now: Millis): boolean {
+  return now < Math.max(appliedUntil, storedUntil - leaseMs);
 }
 
 function covers(horizon: StoredHorizon, until: Millis, record: Versions, value: Sibling): boolean {

@@ -3,7 +3,6 @@
  * arrive immediately and in order. Events are appended to `log`, and the test advances time.
  */
 
-import { DueExpiries } from "../../../src/core/consistent/due-expiries.ts";
 import { Coordinator } from "../../../src/core/coordinator/coordinator.ts";
 import type { EffectSink, Notice } from "../../../src/core/events.ts";
 import type { MarkerView, PeerView } from "../../../src/core/node-context.ts";
@@ -12,6 +11,7 @@ import { ReplicaHandler } from "../../../src/core/quorum/replica.ts";
 import { storedReply } from "../../../src/core/quorum/write-replies.ts";
 import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
 import type { DataCommand } from "../../../src/core/requests/validate.ts";
+import { DueExpiries } from "../../../src/executor/due-expiries.ts";
 import type { NodeId, Partition } from "../../../src/model/base/ids.ts";
 import { type Key, keyOf } from "../../../src/model/base/key.ts";
 import { seededRandom } from "../../../src/model/base/random.ts";
@@ -125,7 +125,7 @@ export class QuorumNode {
       tuning: { ...quorumDefaults, ...tuning },
       slowRequests: { track: (_: unknown, answer: unknown) => answer },
     };
-    const leader = { dueExpiries: new DueExpiries() };
+    const leader = { dueExpiries: new DueExpiries(), executions: { isActive: false } };
     this.coordinator = new Coordinator({ stateReporter: { tick() {} }, leader, ...deps });
     this.replica = new ReplicaHandler(deps);
   }

@@ -25,7 +25,6 @@ test.each([
     evaluate: (_command, _input, done) => done({ result: {}, written }),
     onContention: () => {},
     forward: () => false,
-    latches: { acquire: () => undefined },
   };
   const scheduler = { releaseBeforeCommit: () => {}, setStalled: () => {}, onEnd: () => {} };
   const command = { key: keys[0], operations: keys.map((key) => ({ key })), deadlineMs: 5_000 };

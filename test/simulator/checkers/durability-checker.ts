@@ -11,7 +11,6 @@ import { type Key, partitionOf, toMapKey } from "../../../src/model/base/key.ts"
 import { digestOf } from "../../../src/model/versions/digest.ts";
 import type { Dot, Versions } from "../../../src/model/versions/versions.ts";
 import type { TestWork } from "../../core/harness/single-writes.ts";
-import { replacedEntriesOf } from "../harness/replaced-entries.ts";
 import { includesDot } from "./causality.ts";
 
 /**
@@ -148,10 +147,6 @@ export class DurabilityChecker {
           if (outcome.rejected.every(({ index }) => index !== i))
             this.#recordStored(node, "own", key, versions);
         }
-        break;
-      case "replace-batch":
-        for (const { key, versions } of replacedEntriesOf(work, outcome))
-          this.#recordStored(node, "own", key, versions);
         break;
       case "store-hints":
         if (outcome.kind !== "durable") break;

@@ -4,7 +4,6 @@
  */
 import type { Client, ConnectOptions } from "../../../src/client/api.ts";
 import { openClient } from "../../../src/client/client.ts";
-import { failed } from "../../../src/model/base/failure.ts";
 import type { NodeId } from "../../../src/model/base/ids.ts";
 import type { Random } from "../../../src/model/base/random.ts";
 import { signContext, verifyContext } from "../../../src/protocol/codec/signed-context.ts";
@@ -318,16 +317,7 @@ export class ClientNetwork {
           ]),
         );
       },
-      writePage: (call) => {
-        // Unlike a real opener, a simulated one outlives its node's process.
-        const interrupt = (): void => {
-          this.cluster.timeline.markAsyncWork();
-          call.done(failed("CLOSED", "the node's process has ended", { applied: "maybe" }));
-        };
-        if (host.incarnation !== incarnation) return interrupt();
-        listener.resets.push(interrupt);
-        this.cluster.writePage(host.id, call);
-      },
+      executor: incarnation.executor,
       handleLocally: ({ name }, _by, answer) => {
         if (name.startsWith("audit-")) answer({ kind: "answer", json: "{}" });
         return name.startsWith("audit-");

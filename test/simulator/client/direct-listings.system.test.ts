@@ -4,7 +4,7 @@ import type { Bucket } from "../../../src/client/api.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import { keyFrom } from "../../store/store-fixture.ts";
-import { disableLatches } from "../consistent/without-latches.ts";
+import { disableExecutor } from "../consistent/without-executor.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 const utf8 = { keyEncoding: "utf8" } as const;
@@ -126,7 +126,7 @@ test("no count or listing shows a write before its sync", () =>
 
 test("counts and listings are exact after a crash at any step of a transaction", () =>
   runInBucket("consistent", { ...sole, diskMsMax: 5 }, async (s) => {
-    disableLatches();
+    disableExecutor();
     let bucket = await filledBucket(s);
     for (let crashMs = 1; crashMs <= 12; crashMs++) {
       const added = keys.map((key) => `${key}${crashMs}`);

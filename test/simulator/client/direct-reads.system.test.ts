@@ -1,7 +1,7 @@
 /** The conditions under which a sole member answers a get without a request. */
 import { expect, test } from "vitest";
 import { keyOf } from "../../../src/model/base/key.ts";
-import { disableLatches } from "../consistent/without-latches.ts";
+import { disableExecutor } from "../consistent/without-executor.ts";
 import { type BucketScenario, runInBucket } from "./scenario.ts";
 
 function readDirectly({ cluster, kind }: BucketScenario, key: string): string | undefined {
@@ -50,7 +50,7 @@ test("a direct read never passes a lock that a crash has left", () =>
   runInBucket("consistent", { nodes: 1, diskMsMax: 5 }, async (s) => {
     const keys = ["a", "b", "c"];
     let refusedCount = 0;
-    disableLatches();
+    disableExecutor();
     for (let crashMs = 1; crashMs <= 16; crashMs++) {
       const bucket = await s.via([1]);
       const sets = keys.map((key) => ({ type: "set", key, value: crashMs }) as const);

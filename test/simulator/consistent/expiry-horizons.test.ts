@@ -63,8 +63,8 @@ test("expired keys stay expired in gets and scans after a step back of the clock
     const page = await cluster.runRequest(1, { kind: "range", ...query, deadlineMs: 4_000 });
     expect(page).toMatchObject({ entries: [] });
     expect(await read(scenario)).toEqual(absent);
-    const { node, clock, store } = cluster.hostOf(1)!.incarnation!;
-    expect(node.readDirectly(clock.now(), keyNamed(names[7]!), store)?.values).toEqual([]);
+    const { executor } = cluster.hostOf(1)!.incarnation!;
+    expect(executor.read(keyNamed(names[7]!))).toEqual({ value: undefined, commit: undefined });
     await cutPower(scenario);
   }
 });

@@ -277,7 +277,7 @@ test("k appends in one group make 2k + 3 writes", () =>
       expect((await writesOf(1 + k)) - alone).toBeOneOf([2 * k + 2, 2 * k + 3]);
   }));
 
-describe("a sole member's latch", () => {
+describe("the executor", () => {
   test("commits the head and the entries with one sync", () =>
     runLog(
       async (s) => {
@@ -292,7 +292,7 @@ describe("a sole member's latch", () => {
       { nodes: 1 },
     ));
 
-  test("takes the entry, so an append and a set that requires its absence never both write it", () =>
+  test("reads the entry, so an append and a set that requires its absence never both write it", () =>
     runLog(
       async (s) => {
         const winners = new Set();

@@ -19,7 +19,6 @@ import {
 } from "../../../src/model/ring/ring-state.ts";
 import type { Command, KeyCommand, Result } from "../../../src/protocol/commands.ts";
 import type { Message } from "../../../src/protocol/messages.ts";
-import type { PageWrite } from "../../../src/protocol/page-write.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { MemoryDisk } from "../../support/memory-disk/disk.ts";
 import { InvariantMonitor } from "../checkers/invariant-monitor.ts";
@@ -146,7 +145,7 @@ export class SimCluster {
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
-      onStoreResult: (work, outcome) => this.expirySweeps.recordStoreResult(work, outcome),
+      onExecutorCommit: (entries) => this.expirySweeps.recordEntries(entries),
       onScript: (seed) => {
         const isSlow = this.hasSlowScripts && seed % 16 === 0;
         const ms = this.scriptMs ?? (isSlow ? seed % 997 : seed % 3);
@@ -515,16 +514,6 @@ export class SimCluster {
       kind: "pubsub",
       call: { ...call, done } as PubSubCall,
     });
-  }
-
-  writePage(id: NodeId, call: PageWrite): void {
-    const host = this.#hosts.get(id);
-    if (host?.incarnation === undefined) return;
-    const done: PageWrite["done"] = (result) => {
-      this.timeline.markAsyncWork();
-      call.done(result);
-    };
-    this.#driver.step(host, host.incarnation, { kind: "write-page", call: { ...call, done } });
   }
 
   /** Like `submit`, but passes the commands as one event. */

@@ -1,8 +1,10 @@
 /** The CPU time of each kind of work, in units of storing one key. The ratios are estimates. */
 
+import type { Execution } from "../../../src/core/consistent/executions.ts";
 import type { Event, StoreWork } from "../../../src/core/events.ts";
 import { protocolVersionMax } from "../../../src/model/base/protocol-version.ts";
 import { decodeFrame } from "../../../src/protocol/codec/codec.ts";
+import { isReadOnly } from "../../../src/protocol/commands.ts";
 
 export const cpuCosts = {
   event: 0.05,
@@ -23,6 +25,12 @@ export function costOfEvent(event: Event): number {
 export function costOfStoreWork(work: StoreWork): number {
   if ("entries" in work) return work.entries.length * cpuCosts.mergedKey;
   return keyCountOf(work) * (work.kind === "read-batch" ? cpuCosts.readKey : cpuCosts.storedKey);
+}
+
+export function costOfExecution({ kind, tasks }: Execution): number {
+  const { command } = tasks[0]!;
+  const keyCount = kind === "group" ? tasks.length : keyCountOf(command);
+  return keyCount * (isReadOnly(command) ? cpuCosts.readKey : cpuCosts.storedKey);
 }
 
 /** The cost for a client to send or receive the frame. */

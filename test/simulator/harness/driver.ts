@@ -6,6 +6,8 @@
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import type { Effect, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import type { NodeId } from "../../../src/model/base/ids.ts";
+import type { Entry } from "../../../src/model/versions/versions.ts";
+import type { Commit } from "../../../src/protocol/local-calls.ts";
 import type { Message } from "../../../src/protocol/messages.ts";
 import { RedisRun, runJob, sharesLocks } from "../../../src/redis/run.ts";
 import { type Core, Driver } from "../../../src/server/driver.ts";
@@ -13,7 +15,7 @@ import { silentLog } from "../../../src/server/logging/log.ts";
 import { NodeCounters } from "../../../src/server/metrics/counters.ts";
 import { Lua } from "../../../src/server/redis/lua.ts";
 import type { InvariantMonitor } from "../checkers/invariant-monitor.ts";
-import { costOfEvent, costOfStoreWork } from "./cpu-costs.ts";
+import { costOfEvent, costOfExecution, costOfStoreWork } from "./cpu-costs.ts";
 import {
   type Host,
   runEvent,
@@ -34,7 +36,7 @@ export interface SimDriverDeps {
    */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
-  onStoreResult(work: StoreWork, outcome: StoreOutcome): void;
+  onExecutorCommit(entries: readonly Entry[]): void;
   /** Returns the time that the script takes. */
   onScript(seed: number): number;
   onDownChanged(incarnation: SimIncarnation): void;
@@ -60,10 +62,33 @@ export class SimDriver {
 
   start(host: Host, incarnation: SimIncarnation): void {
     const { timeline, monitor } = this.#deps;
-    const { clock, store, eventLoop, pendingReplies } = incarnation;
+    const { clock, store, executor, eventLoop, pendingReplies } = incarnation;
     const run = (action: () => void): void => this.#run(host, incarnation, action);
     const after = (ms: number, action: () => void): void =>
       timeline.afterSync(ms, () => run(action));
+    const callBack = (action: () => void): void => this.#runCallback(host, incarnation, action);
+    incarnation.evaluate = (job) => {
+      const runMs = this.#deps.onScript(job.seed);
+      // As in `ScriptThreads`, such a job gets only a first attempt of 10 ms.
+      const isInterrupted = sharesLocks(job) && runMs > 10;
+      const outcome = isInterrupted ? new RedisRun(job).outcome() : runJob(job, lua);
+      const delayMs = isInterrupted ? 10 : runMs;
+      return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
+    };
+    const checkStoreResult = (work: StoreWork, outcome: StoreOutcome): void => {
+      // The store would treat a checker's exception as its own failure.
+      try {
+        if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
+      } catch (error) {
+        timeline.fail(error);
+      }
+    };
+    // The checkers treat the executor's records like those that a leader has sent to this replica.
+    incarnation.onExecutorCommit = (entries) => {
+      this.#deps.onExecutorCommit(entries);
+      const writes = entries.map((entry) => ({ ...entry, round: 0 }));
+      checkStoreResult({ kind: "replicate", writes }, { kind: "replicated", rejected: [] });
+    };
     incarnation.driver = new Driver({
       self: host.id,
       core: instrumentedCore(incarnation),
@@ -87,26 +112,28 @@ export class SimDriver {
         run: (work, done) => {
           if (eventLoop.hasCosts) eventLoop.charge(costOfStoreWork(work));
           store.run(work, (outcome) => {
-            // The store would treat a checker's exception as its own failure.
-            try {
-              if (host.incarnation === incarnation) monitor.onStoreResult(host.id, work, outcome);
-              this.#deps.onStoreResult(work, outcome);
-            } catch (error) {
-              timeline.fail(error);
-            }
+            checkStoreResult(work, outcome);
             this.#runCallback(host, incarnation, () => done(outcome));
           });
         },
         deliverOutcomes: () => store.deliverOutcomes(),
       },
-      evaluate: (job) => {
-        const runMs = this.#deps.onScript(job.seed);
-        // As in `ScriptThreads`, such a job gets only a first attempt of 10 ms.
-        const isInterrupted = sharesLocks(job) && runMs > 10;
-        const outcome = isInterrupted ? new RedisRun(job).outcome() : runJob(job, lua);
-        const delayMs = isInterrupted ? 10 : runMs;
-        return new Promise((resolve) => after(delayMs, () => resolve(outcome)));
+      executor: {
+        submit: (execution, report) => {
+          if (eventLoop.hasCosts) eventLoop.charge(costOfExecution(execution));
+          executor.submit(execution, (task, result) => callBack(() => report(task, result)));
+        },
+        setRing: (ring) => executor.setRing(ring),
+        end: () => executor.end(),
+        tick: (now) => executor.tick(now),
+        get pendingCommit(): Commit | undefined {
+          const commit = executor.pendingCommit;
+          return (
+            commit && { onEnd: (done) => commit.onEnd((failure) => callBack(() => done(failure))) }
+          );
+        },
       },
+      evaluate: incarnation.evaluate,
       send: (to, message) => eventLoop.send(() => this.#deps.post(host.id, to, message)),
       beforeFlush: (action) =>
         eventLoop.hasWaitingEvents
@@ -174,7 +201,6 @@ function deliver(driver: Driver, event: UntimedEvent): void {
     driver.onRequest(event.id, event.command, event.by ?? "", event.caller);
   else if (event.kind === "request-batch") driver.onRequestBatch(event.requests);
   else if (event.kind === "pubsub") driver.onPubSubCall(event.call);
-  else if (event.kind === "write-page") driver.onPageWrite(event.call);
   else if (event.kind === "damage") driver.onDamage(event.partition);
   else if (event.kind === "drain") driver.drain(event.role);
   else if (event.kind === "link") driver.onLinkChanged(event.peer, event.up);

@@ -1,10 +1,9 @@
 /** Counts the expired keys that tombstone GC may remove. Each removal is an entry of the change log. */
 
-import type { StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
+import type { StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
 import type { NodeId } from "../../../src/model/base/ids.ts";
 import { type Key, partitionOf, toMapKey } from "../../../src/model/base/key.ts";
 import type { Entry } from "../../../src/model/versions/versions.ts";
-import { replacedEntriesOf } from "./replaced-entries.ts";
 
 export class ExpirySweeps {
   readonly #partitions: number;
@@ -20,15 +19,10 @@ export class ExpirySweeps {
 
   recordStoreWork(at: number, node: NodeId, work: StoreWork): void {
     if (work.kind === "install-watermark") this.#recordSweep(at, node, work);
-    if (work.kind === "merge") this.#recordEntries(work.entries);
-    if (work.kind === "replicate") this.#recordEntries(work.writes);
+    if (work.kind === "merge") this.recordEntries(work.entries);
+    if (work.kind === "replicate") this.recordEntries(work.writes);
     if (work.kind === "write-batch")
       for (const { key, change } of work.writes) this.#recordExpiry(key, change.expiresAt);
-  }
-
-  /** The records of a page are known only from its outcome. */
-  recordStoreResult(work: StoreWork, outcome: StoreOutcome): void {
-    this.#recordEntries(replacedEntriesOf(work, outcome));
   }
 
   /** The most expired keys that one node removed in the sweeps that began during the interval. */
@@ -39,7 +33,7 @@ export class ExpirySweeps {
     return Math.max(0, ...totals.values());
   }
 
-  #recordEntries(entries: readonly Entry[]): void {
+  recordEntries(entries: readonly Entry[]): void {
     for (const { key, versions } of entries)
       for (const { expiresAt } of versions.siblings) this.#recordExpiry(key, expiresAt);
   }

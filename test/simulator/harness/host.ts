@@ -14,15 +14,18 @@ import {
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import type { Event, StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { Node } from "../../../src/core/node.ts";
-import type { QuorumTuning } from "../../../src/core/requests/pending-request.ts";
+import { type QuorumTuning, quorumDefaults } from "../../../src/core/requests/pending-request.ts";
 import type { SlowRequestOptions } from "../../../src/core/requests/slow-requests.ts";
-import type { GcTuning } from "../../../src/core/tombstone-gc/collector.ts";
+import { type GcTuning, gcDefaults } from "../../../src/core/tombstone-gc/collector.ts";
 import { ClusterError } from "../../../src/errors.ts";
+import { Executor } from "../../../src/executor/executor.ts";
 import type { NodeId, Partition } from "../../../src/model/base/ids.ts";
 import { seededRandom } from "../../../src/model/base/random.ts";
 import type { RingState } from "../../../src/model/ring/ring-state.ts";
+import type { Entry } from "../../../src/model/versions/versions.ts";
 import { decodeRing, encodeRing } from "../../../src/protocol/codec/ring.ts";
 import type { Result } from "../../../src/protocol/commands.ts";
+import type { RedisJob, RedisOutcome } from "../../../src/redis/run.ts";
 import { NodeClock } from "../../../src/server/clock.ts";
 import type { Driver } from "../../../src/server/driver.ts";
 import { KeySampler } from "../../../src/server/metrics/key-sampler.ts";
@@ -95,6 +98,7 @@ export interface Host {
 /** One run of a node's process. */
 export interface SimIncarnation {
   readonly node: Node;
+  readonly executor: Executor;
   readonly store: Store | Healer;
   readonly engine: Engine;
   readonly engineClock: EngineClock;
@@ -106,6 +110,9 @@ export interface SimIncarnation {
   readonly pendingReplies: Map<number, (result: Result) => void>;
   /** Undefined until the node starts. */
   driver?: Driver;
+  /** Simulates the script threads. Undefined until the node starts. */
+  evaluate?(job: RedisJob): Promise<RedisOutcome>;
+  onExecutorCommit?(entries: readonly Entry[]): void;
   /** The nodes that this node's clients should query last. */
   downNodes?: readonly NodeId[];
 }
@@ -296,7 +303,33 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
   const { gcTuning, quorumTuning } = deps;
   const scriptCache = new ScriptCache();
   const keySampler = new KeySampler(() => clock.now(), seededRandom(seed + deps.incarnation));
+  const executor = await Executor.open({
+    self: host.id,
+    ring,
+    store,
+    clock,
+    random: seededRandom(seed * 1_000_033 + deps.incarnation),
+    receiptLimits: {
+      receiptsMax: quorumTuning.receiptsMax ?? quorumDefaults.receiptsMax,
+      restMs: gcTuning.restMs ?? gcDefaults.restMs,
+    },
+    batchWorkBytesMax: quorumTuning.batchWorkBytesMax,
+    evaluate: (job) => incarnation.evaluate!(job),
+    yieldTurn: () =>
+      new Promise((resolve) =>
+        timeline.after(0.1, () =>
+          runEvent(host, incarnation, () => {
+            timeline.markAsyncWork();
+            resolve();
+          }),
+        ),
+      ),
+    isReserved: (key) => node.isReserved(key),
+    onWrite: (entries, commit) =>
+      commit.onEnd((failure) => failure ?? incarnation.onExecutorCommit?.(entries)),
+  });
   const node: Node = new Node({
+    executor,
     self: host.id,
     started,
     ring,
@@ -313,8 +346,9 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     whenRunning(host, action),
   );
   host.diskState.eventLoop = eventLoop;
-  return {
+  const incarnation: SimIncarnation = {
     node,
+    executor,
     store,
     engine,
     engineClock,
@@ -324,6 +358,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     keySampler,
     pendingReplies: new Map(),
   };
+  return incarnation;
 }
 
 /** Defers `action` while the host's process is paused. */
@@ -353,7 +388,19 @@ async function takeCheckpoint(disk: MemoryDisk, pinned: PinnedCheckpoint, path: 
 
 /** An event from the server layer. The driver adds `now` from the receiving node's clock. */
 export type UntimedEvent =
-  Exclude<Event, { kind: "tick" | "flush" | "stored" | "evaluated" }> extends infer Each
+  Exclude<
+    Event,
+    {
+      kind:
+        | "tick"
+        | "flush"
+        | "stored"
+        | "evaluated"
+        | "executed"
+        | "commit-started"
+        | "commit-ended";
+    }
+  > extends infer Each
     ? Each extends Event
       ? Omit<Each, "now">
       : never

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/model/base/ids.ts";
 import { keyRangeOf } from "../../../src/model/base/key-range.ts";
 import type { Command, ResultOf } from "../../../src/protocol/commands.ts";
-import { commandFor, keyNamed } from "../consistent/recorder.ts";
+import { commandFor } from "../consistent/recorder.ts";
 import { get, increment, Scenario, set } from "../consistent/scenario.ts";
 import { steps, TransactionScenario } from "../consistent/transaction-scenario.ts";
 import type { SimCluster } from "../harness/cluster.ts";
@@ -78,17 +78,15 @@ describe("replica", () => {
     expect(eventsOf(cluster, leader)).toMatchObject([{ ...expected, from: outsider }]);
   });
 
-  test("a sole member names itself for a slow sync, also in a transaction and a page", async () => {
+  test("a sole member names itself for a slow sync, also in a transaction", async () => {
     const scenario = await Scenario.start({ nodes: 1, n: 1, r: 1, w: 1 });
     const { cluster, recorder, name } = scenario;
     await scenario.call(1, set(1));
     cluster.setSyncDelay(1, 1_100);
     await scenario.call(1, set(2));
     await scenario.settle(recorder.transact(1, [name], increment, 4_000));
-    const page = { bucket: "locks", keys: [keyNamed(name)], updates: undefined, deadlineMs: 4_000 };
-    await scenario.settle(new Promise((done) => cluster.writePage(1, { ...page, done })));
     expect(eventsOf(cluster, 1)).toMatchObject(
-      ["put", "atomic", "delete"].map((op) => ({ op, cause: "replica", nodes: [1] })),
+      ["put", "atomic"].map((op) => ({ op, cause: "replica", nodes: [1] })),
     );
   });
 

@@ -1,14 +1,13 @@
 /**
- * The expired values that a sole member has read and that no expiry horizon covers, until their tombstones
+ * The expired values that the executor has read and that no expiry horizon covers, until their tombstones
  * are stored. On a disk without any space, a read reports such a value as absent without that write. The
- * value then stays expired in this process, even if the clock steps back, and the write is repeated, also
- * after a join.
+ * value then stays expired in this process, even if the clock steps back, and the write is repeated.
  */
-import type { Millis } from "../../model/base/ids.ts";
-import { type Key, toMapKey } from "../../model/base/key.ts";
-import { stampOf } from "../../model/versions/ballots.ts";
-import { lockSiblingOf, sealedExpiry, storedValueOf } from "../../model/versions/locks.ts";
-import { compareDots, type Dot, isExpired, type Versions } from "../../model/versions/versions.ts";
+import type { Millis } from "../model/base/ids.ts";
+import { type Key, toMapKey } from "../model/base/key.ts";
+import { stampOf } from "../model/versions/ballots.ts";
+import { lockSiblingOf, sealedExpiry, storedValueOf } from "../model/versions/locks.ts";
+import { compareDots, type Dot, isExpired, type Versions } from "../model/versions/versions.ts";
 
 interface DueExpiry {
   readonly key: Key;
@@ -20,7 +19,7 @@ interface DueExpiry {
 
 /** Beyond this number, the read of an expired value needs disk space. */
 const entriesMax = 1 << 18;
-/** Every clock has passed this time. Unlike `sealedExpiry`, it makes the leader write a tombstone. */
+/** Every clock has passed this time. Unlike `sealedExpiry`, it makes a read write a tombstone. */
 const dueExpiry = sealedExpiry + 1;
 const retryIntervalMs = 1_000;
 const retriedKeysMax = 256;
@@ -31,6 +30,10 @@ export class DueExpiries {
 
   has(key: Key): boolean {
     return this.#get(key) !== undefined;
+  }
+
+  keys(): Key[] {
+    return [...this.#entries.values()].map(({ key }) => key);
   }
 
   addIfExpired(key: Key, stored: Versions, wallTime: Millis): void {
@@ -55,11 +58,10 @@ export class DueExpiries {
     };
   }
 
-  /** Call if the disk has refused the tombstone. Returns false for a key without a due expiry. */
-  postpone(now: Millis, key: Key): boolean {
+  /** Call if the disk has refused the tombstone. */
+  postpone(now: Millis, key: Key): void {
     const entry = this.#get(key);
     if (entry !== undefined) entry.retryAt = now + retryIntervalMs;
-    return entry !== undefined;
   }
 
   isPostponed(now: Millis, key: Key, stored: Versions): boolean {
@@ -78,6 +80,7 @@ export class DueExpiries {
 
   /** Forgets the entry of an outdated record, or of a sealed value. Call only with the latest record. */
   dropIfReplaced(key: Key, stored: Versions): void {
+    if (this.#entries.size === 0) return;
     const isSealed = storedValueOf(stored)?.expiresAt === sealedExpiry;
     if (isSealed || this.#find(key, stored) === undefined) this.delete(key);
   }

@@ -1,16 +1,23 @@
-/** A cluster of one member with n = 3, as `open` creates it. */
-import { describe, expect, test, vi } from "vitest";
+/** The executor of a cluster of one member with n = 3, as `open` creates it. */
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { EngineError } from "../../../native-free-engine/errors.ts";
 import { WalWriter } from "../../../native-free-engine/wal/writer.ts";
+import { promisesAfterRestore } from "../../../src/core/consistent/promises.ts";
 import type { Effect } from "../../../src/core/events.ts";
+import type { Failed } from "../../../src/model/base/failure.ts";
+import { findBucket } from "../../../src/model/ring/buckets.ts";
+import type { Update } from "../../../src/model/updates/update.ts";
 import { lockSiblingOf } from "../../../src/model/versions/locks.ts";
 import { atomicCommand, type Result } from "../../../src/protocol/commands.ts";
+import type { Commit } from "../../../src/protocol/local-calls.ts";
+import { NewestRecords } from "../../../src/store/records/newest-records.ts";
 import { isLongRun } from "../../support/test-size.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
 import { textOf } from "../harness/workload.ts";
 import { commandFor, keyNamed } from "./recorder.ts";
 import { redisUpdateFor } from "./redis.ts";
 import { fill, get, increment, Scenario, set } from "./scenario.ts";
-import { disableLatches } from "./without-latches.ts";
+import { disableExecutor } from "./without-executor.ts";
 
 const names = ["locks/a", "locks/b", "locks/c"];
 
@@ -25,17 +32,51 @@ async function restart({ cluster }: Scenario, survival = 0): Promise<void> {
   await cluster.run(1_500);
 }
 
-/** Collects the store operations that write consistent keys or promises. */
-function recordWrites({ cluster }: Scenario): string[] {
+/** Collects the executor's writes of records and of its ballot. */
+function recordWrites(): string[] {
   const writes: string[] = [];
-  cluster.beforeEffect = (_, effect) => {
-    if (effect.kind !== "store") return;
-    const { work } = effect;
-    if (work.kind === "replicate") writes.push("record");
-    else if (work.kind === "save-meta" && work.name === "ballots") writes.push("promises");
-  };
+  for (const name of ["write", "writeAtomically", "writeMetadata"] as const) {
+    const original = NewestRecords.prototype[name];
+    const spy = vi.spyOn(NewestRecords.prototype, name).mockImplementation(function (...args) {
+      writes.push(name === "writeMetadata" ? "ballot" : "records");
+      return original.apply(this, args);
+    });
+    onTestFinished(() => spy.mockRestore());
+  }
   return writes;
 }
+
+/** Counts the locks that leaders store from now on. */
+function countLocks({ cluster }: Scenario): { count: number } {
+  const locks = { count: 0 };
+  cluster.beforeEffect = (_, effect) => {
+    if (effect.kind === "store" && effect.work.kind === "replicate")
+      locks.count += effect.work.writes.filter(({ versions }) => lockSiblingOf(versions)).length;
+  };
+  return locks;
+}
+
+function executorOf({ cluster }: Scenario) {
+  cluster.timeline.markAsyncWork();
+  return cluster.hostOf(1)!.incarnation!.executor;
+}
+
+function ended(scenario: Scenario, commit: Commit | undefined): Promise<Failed | undefined> {
+  return scenario.settle(new Promise((resolve) => commit!.onEnd(resolve)));
+}
+
+function setTo(text: string): Update {
+  const value = Buffer.from(text);
+  return { kind: "set", value, ttlMs: undefined, expiresAt: undefined, condition: undefined };
+}
+
+const addOne: Update = {
+  kind: "increment",
+  by: 1,
+  ttlMs: undefined,
+  expiresAt: undefined,
+  initialTtlMs: undefined,
+};
 
 function transact(scenario: Scenario, request = increment): Promise<Result | undefined> {
   return scenario.settle(scenario.recorder.transact(1, names, request, 4_000));
@@ -59,12 +100,13 @@ async function scan({ cluster }: Scenario): Promise<unknown> {
 function atWrite({ cluster }: Scenario, count: number, action: () => void): void {
   let remaining = count;
   cluster.beforeEffect = (node, effect: Effect) => {
-    const isWrite = effect.kind === "store" && effect.work.kind === "replicate";
+    const isWrite =
+      effect.kind === "execute" || (effect.kind === "store" && effect.work.kind === "replicate");
     if (node === 1 && isWrite && --remaining === 0) action();
   };
 }
 
-/** Returns the number of syncs of `count` calls, after three calls that elect the leader. */
+/** Returns the number of syncs of `count` calls, after three calls of which the first saves the ballot. */
 async function countSyncs(count: number, call: () => Promise<unknown>): Promise<number> {
   for (let i = 0; i < 3; i++) await call();
   const spies = (["sync", "syncSync"] as const).map((one) => vi.spyOn(WalWriter.prototype, one));
@@ -85,7 +127,7 @@ describe("reads", () => {
     await scenario.call(1, { kind: "delete" });
     await restart(scenario, 1);
     await fill(scenario, 1, freeBytes);
-    const writes = recordWrites(scenario);
+    const writes = recordWrites();
     expect(await readAll(scenario)).toEqual([7, 7, 7]);
     expect(await scenario.call(1, get)).toMatchObject({ outcome: "ok", result: undefined });
     expect(await scenario.call(1, { ...get, isRedis: true })).toMatchObject({ outcome: "ok" });
@@ -94,7 +136,7 @@ describe("reads", () => {
     expect(writes).toEqual([]);
   });
 
-  test("succeed behind a write whose election has no space", async () => {
+  test("succeed behind a write whose ballot has no space", async () => {
     const scenario = await startSole();
     await scenario.call(1, set(1));
     await restart(scenario);
@@ -133,9 +175,13 @@ describe("reads", () => {
       await cluster.admin(3, "leave", { node });
       expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
     }
-    const writes = recordWrites(scenario);
     expect(await readAll(scenario, 3)).toEqual([2, 2, 2]);
-    expect(writes).toEqual([]);
+    expect(cluster.hostOf(3)!.incarnation!.executor.isActive).toBe(false);
+    cluster.crash(3, 0);
+    await cluster.restart(3);
+    await cluster.run(1_500);
+    expect(cluster.hostOf(3)!.incarnation!.executor.isActive).toBe(true);
+    expect(await readAll(scenario, 3)).toEqual([2, 2, 2]);
     expect(scenario.recorder.checkTogether()).toBeUndefined();
   });
 });
@@ -152,7 +198,7 @@ describe("an expiry", () => {
   });
 
   test.each([
-    { when: "in a term", restarts: false },
+    { when: "after a write", restarts: false },
     { when: "after a start", restarts: true },
   ])("without disk space is kept in memory and written later, $when", async ({ restarts }) => {
     const scenario = await startSole();
@@ -167,8 +213,7 @@ describe("an expiry", () => {
     await cluster.run(2_000);
     expect(await scenario.call(1, get)).toMatchObject(absent);
     expect(await scan(scenario)).toEqual([]);
-    const { node, store } = cluster.hostOf(1)!.incarnation!;
-    expect(node.readDirectly(cluster.timeline.now, keyNamed(scenario.name), store)).toBeUndefined();
+    expect(executorOf(scenario).read(keyNamed(scenario.name))?.value).toBeUndefined();
     await fill(scenario, 1, 1 << 29);
     await cluster.run(5_000);
     await restart(scenario);
@@ -236,19 +281,16 @@ describe("a transaction of 3 keys", () => {
   test("is one write of the store, also as the first after a start", async () => {
     const scenario = await startSole();
     await restart(scenario);
-    const writes = recordWrites(scenario);
+    const writes = recordWrites();
     await transact(scenario);
-    expect(writes).toEqual(["promises", "record"]);
+    expect(writes).toEqual(["ballot", "records"]);
   });
 
   test("stores no lock while other requests keep its keys busy", async () => {
     const scenario = await startSole();
-    const { cluster, recorder } = scenario;
-    let [isDone, lockCount] = [false, 0];
-    cluster.beforeEffect = (_, effect) => {
-      if (effect.kind === "store" && effect.work.kind === "replicate")
-        lockCount += effect.work.writes.filter(({ versions }) => lockSiblingOf(versions)).length;
-    };
+    const { recorder } = scenario;
+    const locks = countLocks(scenario);
+    let isDone = false;
     const counts = [...names, ...names].map(async (name) => {
       let count = 0;
       for (; !isDone; count++) await recorder.send(1, name, increment);
@@ -259,7 +301,7 @@ describe("a transaction of 3 keys", () => {
     const added = await scenario.settle(Promise.all(counts));
     expect(Math.min(...added)).toBeGreaterThan(4);
     expect(await readAll(scenario)).toEqual(names.map((_, i) => 10 + added[i]! + added[i + 3]!));
-    expect(lockCount).toBe(0);
+    expect(locks.count).toBe(0);
   });
 
   test("is atomic if power fails after any append to the WAL, across memtable switches", async () => {
@@ -290,19 +332,24 @@ describe("a transaction of 3 keys", () => {
   });
 
   test.each([0, 0.5, 1])(
-    "with locks is atomic if power fails at any write, and %f of the unsynced data survives",
+    "is whole after a power cut at any write of an older release's locks, if %f of the unsynced data survives",
     async (survival) => {
       const scenario = await startSole();
-      disableLatches();
       for (let write = 1; write <= 5; write++) {
+        const enableExecutor = disableExecutor();
         await transact(scenario);
         await scenario.cluster.run(100);
         atWrite(scenario, write, () => scenario.cluster.crash(1, survival));
         await transact(scenario);
         await scenario.cluster.run(100);
         expect(scenario.cluster.live).toEqual([]);
+        enableExecutor();
         await restart(scenario);
-        expect(new Set(await readAll(scenario)).size).toBe(1);
+        // The last key is not the primary.
+        const { value, commit } = executorOf(scenario).read(keyNamed(names[2]!))!;
+        const last = Number(textOf(value!.value));
+        if (commit !== undefined) await ended(scenario, commit);
+        expect(await readAll(scenario)).toEqual([last, last, last]);
       }
       expect(scenario.recorder.checkTogether()).toBeUndefined();
     },
@@ -310,26 +357,27 @@ describe("a transaction of 3 keys", () => {
 
   test("finishes the commit whose locks a crash has left on its keys", async () => {
     const scenario = await startSole();
+    const enableExecutor = disableExecutor();
     await transact(scenario);
-    const enableLatches = disableLatches();
+    await scenario.cluster.run(100);
     // The fourth write unlocks the keys other than the primary.
     atWrite(scenario, 4, () => scenario.cluster.crash(1, 1));
     await transact(scenario);
     await scenario.cluster.run(100);
-    enableLatches();
+    enableExecutor();
     await restart(scenario);
     expect(await transact(scenario)).toMatchObject({ kind: "atomic" });
     expect(await readAll(scenario)).toEqual([3, 3, 3]);
   });
 
-  test.each(["read-batch", "replicate"])("is atomic if a join begins at its %s", async (kind) => {
+  test("is atomic if a join begins as it runs", async () => {
     const scenario = await startSole();
     const { cluster } = scenario;
     await transact(scenario);
     await cluster.run(100);
     let isAtWork = false;
     cluster.beforeEffect = (_, effect) => {
-      isAtWork ||= effect.kind === "store" && effect.work.kind === kind;
+      isAtWork ||= effect.kind === "execute";
     };
     const running = scenario.recorder.transact(1, names, increment, 8_000);
     await cluster.runUntil(() => isAtWork);
@@ -340,24 +388,20 @@ describe("a transaction of 3 keys", () => {
     expect(await readAll(scenario, 2)).toEqual([2, 2, 2]);
   });
 
-  test("takes locks if a join begins between its read and its write", async () => {
+  test("takes locks if it begins while a join's ring is saved", async () => {
     const scenario = await startSole();
     const { cluster } = scenario;
     await transact(scenario);
-    const store = cluster.storeOf(1);
-    const run = store.run.bind(store);
-    let [resume, atomicCount] = [undefined as (() => void) | undefined, 0];
-    store.run = (work, done) => {
-      if (work.kind === "replicate" && work.isAtomic) atomicCount += 1;
-      if (work.kind === "read-batch" && resume === undefined) resume = () => run(work, done);
-      else run(work, done);
-      if (work.kind === "save-meta" && work.name === "ring") resume?.();
+    let [running, wasActive] = [undefined as Promise<unknown> | undefined, true];
+    cluster.beforeEffect = (_, effect) => {
+      if (effect.kind !== "store" || effect.work.kind !== "save-meta") return;
+      if (effect.work.name !== "ring" || running !== undefined) return;
+      wasActive = executorOf(scenario).isActive;
+      running = cluster.pause(0).then(() => scenario.recorder.transact(1, names, increment, 8_000));
     };
-    const running = scenario.recorder.transact(1, names, increment, 8_000);
-    await cluster.runUntil(() => resume !== undefined);
     await cluster.join(1);
-    expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
-    expect(atomicCount).toBe(0);
+    expect(wasActive).toBe(false);
+    expect(await scenario.settle(running!)).toMatchObject({ kind: "atomic" });
     expect(await readAll(scenario)).toEqual([2, 2, 2]);
   });
 
@@ -404,13 +448,14 @@ describe("a transaction of 3 keys", () => {
 
   test("is whole in a scan that meets its locks", async () => {
     const scenario = await startSole();
-    disableLatches();
+    const enableExecutor = disableExecutor();
     await transact(scenario);
     await scenario.cluster.run(100);
     // The fifth write unlocks the primary.
     atWrite(scenario, 5, () => scenario.cluster.crash(1, 1));
     await transact(scenario);
     await scenario.cluster.run(100);
+    enableExecutor();
     await restart(scenario);
     expect(await scan(scenario)).toEqual([2, 2, 2]);
   });
@@ -453,15 +498,30 @@ describe("a Redis script of 3 keys", () => {
     const scenario = await startSole();
     const { cluster } = scenario;
     const { running } = await startSlowScript(scenario, 1_900);
-    let atomicCount = 0;
-    cluster.beforeEffect = (_, effect) => {
-      if (effect.kind === "store" && effect.work.kind === "replicate" && effect.work.isAtomic)
-        atomicCount += 1;
-    };
+    const locks = countLocks(scenario);
     await cluster.join(1);
     expect(await scenario.settle(running)).toMatchObject({ kind: "atomic" });
-    expect(atomicCount).toBe(0);
+    expect(locks.count).toBeGreaterThan(0);
     expect(await readAll(scenario)).toEqual([2, 2, 2]);
+  });
+
+  test("makes a write of the node's own program send a request, but not its read", async () => {
+    const scenario = await startSole();
+    const { running } = await startSlowScript(scenario, 100);
+    expect(executorOf(scenario).update(keys[1]!, addOne)).toBeUndefined();
+    expect(textOf(executorOf(scenario).read(keys[1]!)!.value!.value)).toBe("1");
+    await scenario.settle(running);
+    expect(executorOf(scenario).update(keys[1]!, addOne)).toMatchObject({ count: 3 });
+  });
+
+  test("runs again if one of its values expires meanwhile", async () => {
+    const scenario = await startSole();
+    await scenario.settle(scenario.recorder.send(1, names[0]!, set(10, 1_000)));
+    const { running } = await startSlowScript(scenario, 1_500);
+    await scenario.cluster.run(1_200);
+    expect(executorOf(scenario).read(keys[0]!)).toMatchObject({ value: undefined });
+    await scenario.settle(running);
+    expect(await readAll(scenario)).toEqual([1, 2, 2]);
   });
 
   test("is named as the cause by a request that times out behind it", async () => {
@@ -477,33 +537,121 @@ describe("a Redis script of 3 keys", () => {
   });
 });
 
-test("one saved promise elects a sole member in every partition, with a new ballot after each start", async () => {
+test("one saved ballot serves every partition, and each start takes a higher one", async () => {
   const scenario = await startSole({ partitions: 16 });
   const versions: string[] = [];
+  const writes = recordWrites();
   for (let start = 0; start < 2; start++) {
     await restart(scenario);
-    const writes = recordWrites(scenario);
     for (let partition = 0; partition < 16; partition++) {
       scenario.name = scenario.keyIn(partition);
       const { version } = await scenario.call(1, increment);
       if (partition === 15) versions.push(version!);
     }
-    expect(writes.filter((one) => one === "promises")).toHaveLength(1);
+    expect(writes.filter((one) => one === "ballot")).toHaveLength(start + 1);
   }
   expect(versions[1]! > versions[0]!).toBe(true);
 });
 
-test("a sole member uses a reserved ballot for only one term", async () => {
+test("a leader's versions are above the executor's after a join", async () => {
   const scenario = await startSole();
+  const { cluster } = scenario;
+  // A restore leaves a ballot far above those that the ring's epoch gives.
+  const bytes = promisesAfterRestore(undefined, cluster.ring, Date.UTC(2030, 0));
+  cluster.storeOf(1).run({ kind: "save-meta", name: "ballots", bytes }, () => {});
+  await cluster.run(100);
+  await restart(scenario);
   const first = await scenario.call(1, set(1));
-  scenario.cluster.setSyncDelay(1, Infinity);
-  await scenario.call(1, set(2), 500);
-  // The write's round times out, which ends the term.
-  await scenario.cluster.run(10_000);
-  expect(scenario.cluster.coreOf(1).leaderCount).toBe(0);
-  scenario.cluster.setSyncDelay(1, 0);
-  await scenario.cluster.run(10_000);
-  const last = await scenario.call(1, set(3));
-  expect(last.version! > first.version!).toBe(true);
-  expect(await scenario.call(1, get)).toMatchObject({ result: 3 });
+  await cluster.join(1);
+  expect(await cluster.pollUntil(() => cluster.isStable, 60_000)).toBe(true);
+  scenario.name = "locks/another";
+  const later = await scenario.call(1, set(2));
+  expect(later.version!.slice(0, 14) > first.version!.slice(0, 14)).toBe(true);
+});
+
+describe("a call of the node's own program", () => {
+  const key = keyNamed(names[0]!);
+
+  test("builds on the pending writes, and shares their sync", async () => {
+    const scenario = await startSole();
+    const syncs = await countSyncs(5, async () => {
+      const executor = executorOf(scenario);
+      const before = Number(textOf(executor.read(key)!.value?.value ?? Buffer.from("0")));
+      const updates = [1, 2, 3].map(() => executor.update(key, addOne)!);
+      expect(updates).toMatchObject([1, 2, 3].map((added) => ({ count: before + added })));
+      const read = executor.read(key)!;
+      expect(read.commit).toBe(updates[0]!.commit);
+      expect(await ended(scenario, read.commit)).toBeUndefined();
+    });
+    expect(syncs).toBe(5);
+  });
+
+  test("waits for the pending write that has made its condition fail", async () => {
+    const scenario = await startSole();
+    const executor = executorOf(scenario);
+    const { commit } = executor.update(key, setTo("1"))!;
+    const refused = executor.update(key, {
+      ...setTo("2"),
+      condition: { kind: "absent" },
+    } as Update);
+    expect(refused).toMatchObject({ kind: "refused", failure: { code: "PRECONDITION_FAILED" } });
+    expect(refused!.commit).toBe(commit);
+  });
+
+  test("never builds on a transaction that a full disk has just rolled back", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    await transact(scenario, set(1));
+    const executor = executorOf(scenario);
+    const operations = names.map((name) => ({
+      key: keyNamed(name),
+      update: setTo("5"),
+      condition: undefined,
+    }));
+    let later: unknown = "not called";
+    const spy = vi.spyOn(WalWriter.prototype, "writeSync").mockImplementationOnce(() => {
+      // This microtask precedes those in which the store learns of the failure.
+      queueMicrotask(() => {
+        later = executor.update(key, addOne);
+      });
+      throw new EngineError("DISK_FULL", "no space", { applied: "no" });
+    });
+    onTestFinished(() => spy.mockRestore());
+    const { commit } = executor.runOperations(operations)!;
+    expect(await ended(scenario, commit)).toMatchObject({ code: "DISK_FULL", applied: "no" });
+    expect(later).toBeUndefined();
+    await cluster.run(100);
+    expect(await readAll(scenario)).toEqual([1, 1, 1]);
+  });
+
+  test("keeps the receipt of another process's write, also across a crash", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    const writeId = { sender: 7, lane: 0, sequence: 1, timeoutMs: 4_000 };
+    const write = { ...commandFor(cluster, names[0]!, increment, 1, 4_000), writeId };
+    expect(await cluster.runRequest(1, write)).toMatchObject({ count: 1 });
+    const deleted = executorOf(scenario).update(key, { kind: "delete", condition: undefined })!;
+    await ended(scenario, deleted.commit);
+    await restart(scenario);
+    const bucketEpoch = findBucket(cluster.ring, "locks")!.consistency!.createdIn;
+    const resolve = {
+      ...write,
+      writeId: undefined,
+      update: { kind: "resolve", id: writeId, bucketEpoch },
+    };
+    expect(await cluster.runRequest(1, resolve)).toMatchObject({ kind: "stored", count: 1 });
+  });
+
+  test("sends a request while another process's modify has reserved the key", async () => {
+    const scenario = await startSole();
+    const { cluster } = scenario;
+    const reservation = { id: 1, durationMs: 500, ageMs: 0 };
+    await cluster.runRequest(1, { ...commandFor(cluster, names[0]!, get, 1, 4_000), reservation });
+    expect(executorOf(scenario).update(key, addOne)).toBeUndefined();
+    const startedAt = cluster.timeline.now;
+    expect(await transact(scenario)).toMatchObject({ kind: "atomic" });
+    expect(cluster.timeline.now - startedAt).toBeGreaterThan(400);
+    await cluster.run(300);
+    expect(executorOf(scenario).update(key, addOne)).toMatchObject({ count: 2 });
+  });
 });
