@@ -209,7 +209,9 @@ export class Commands {
   }
 
   #refusalFor(error: unknown): Failed {
-    return { ...this.#deps.failureOf(error), applied: "no" };
+    const failure = this.#deps.failureOf(error);
+    // A run writes last, so only a bug can throw after the write.
+    return failure.code === "INTERNAL" ? failure : { ...failure, applied: "no" };
   }
 
   /** Returns the outcomes of the job's first tasks. */

@@ -14,6 +14,7 @@
  * it runs in the simulator.
  */
 
+import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Execution, ExecutorView } from "../core/consistent/executions.ts";
 import { highestPromiseIn, promisesRecordName } from "../core/consistent/promises.ts";
 import type { ReceiptLimits } from "../core/consistent/receipts.ts";
@@ -22,7 +23,7 @@ import type { StoreOutcome, StoreWork } from "../core/events.ts";
 import { validateKey, validateOperations, validateUpdate } from "../core/requests/validate.ts";
 import { evaluateOperations } from "../core/transactions/group-evaluation.ts";
 import { Transaction } from "../core/transactions/transaction.ts";
-import { toError } from "../errors.ts";
+import { isClusterError, toError } from "../errors.ts";
 import { type Failed, failed } from "../model/base/failure.ts";
 import type { Millis, NodeId } from "../model/base/ids.ts";
 import { type Key, keyOf } from "../model/base/key.ts";
@@ -379,6 +380,7 @@ function updateKey(access: KeyAccess, key: Key, update: Update): LocalUpdate | L
 /** The caller's request then waits, or meets the error again and reports it. */
 function decline(error: unknown): undefined {
   if (error instanceof MustWait) error.until.catch(() => {});
+  else if (!isClusterError(error) && !isEngineError(error)) throw error;
   return undefined;
 }
 

@@ -107,18 +107,6 @@ describe("a fatal engine error", () => {
   });
 });
 
-test("a read reports that its record may be unsynced after a failed sync", async () => {
-  const { disk, store, engine } = await openStore(undefined, { onFatal: () => {} });
-  const read = () => runWork(store, { kind: "read-batch", reads: [{ key: cart, targets: [] }] });
-  await writeDurably(store, cart, change("milk"));
-  expect(await read()).not.toMatchObject({ results: [{ mayBeUnsynced: true }] });
-  disk.failAt(disk.operations + 2, "EIO-sticky");
-  await expect(writeDurably(store, cart, change("tea"))).rejects.toThrow();
-  expect(await read()).toMatchObject({ results: [{ mayBeUnsynced: true }] });
-  await store.close();
-  await engine.close().catch(() => {});
-});
-
 describe("closing", () => {
   test("completes pending writes and rejects new work", async () => {
     const opened = await openStore();

@@ -111,7 +111,8 @@ export class Executions {
     this.#pending.set(task, { execution, fallBack });
     if (groupId === undefined || execution.tasks.length < writeGroupSizeOf(groupId)) return;
     this.#groups.delete(groupId);
-    this.#enqueueInOrder(execution);
+    if (hasDistinctKeysOfOneBucket(execution)) this.#enqueueInOrder(execution);
+    else this.#refuseGroup(this.#deps.loop.now, execution);
   }
 
   /** Like `submit`. */
@@ -156,7 +157,7 @@ export class Executions {
     for (const [id, { group, since }] of this.#groups) {
       if (now - since < startWithinMs) continue;
       this.#groups.delete(id);
-      for (const task of group.tasks) this.onExecuted(now, task, groupRefusal);
+      this.#refuseGroup(now, group);
     }
   }
 
@@ -164,6 +165,11 @@ export class Executions {
     for (const [{ command, isAnswered, mayBeApplied }, { execution }] of this.#pending)
       if (!isAnswered)
         sample.set(command, sample.here(mayBeApplied ? "replica" : execution.waitsFor));
+  }
+
+  /** The connection then sends the writes one by one. */
+  #refuseGroup(now: Millis, { tasks }: KeyExecution): void {
+    for (const task of tasks) this.onExecuted(now, task, groupRefusal);
   }
 
   #batchFor({ command }: ExecutorTask<OwnerCommand>): KeyExecution {
@@ -199,6 +205,15 @@ export class Executions {
   #closeBatches(): void {
     if (!this.#openBatches.isEmpty) this.#openBatches = new KeyTable();
   }
+}
+
+function hasDistinctKeysOfOneBucket({ tasks }: KeyExecution): boolean {
+  const keys = new KeyTable<true>();
+  return tasks.every(({ command: { key } }) => {
+    if (key.bucket !== tasks[0]!.command.key.bucket || keys.get(key)) return false;
+    keys.set(key, true);
+    return true;
+  });
 }
 
 function isRedis(command: OwnerCommand): boolean {

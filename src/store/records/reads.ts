@@ -66,16 +66,13 @@ export class StoreReader {
   }
 
   #readData(key: Key, now: Millis): StoredVersions | Promise<StoredVersions> {
-    const { records, watermarks, horizons, partitions } = this.#deps;
+    const { records, watermarks, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), now);
     const stored = records.read(key, selfTarget);
-    const mayBeUnsynced = records.mayBeUnsynced(key);
     const isUnmerged = records.unmerged.has(key);
     if (stored instanceof Promise)
-      return stored.then((versions) =>
-        toOutcome(horizons.reveal(versions, now), watermark, mayBeUnsynced, isUnmerged),
-      );
-    return toOutcome(horizons.reveal(stored, now), watermark, mayBeUnsynced, isUnmerged);
+      return stored.then((versions) => toOutcome(versions, watermark, isUnmerged));
+    return toOutcome(stored, watermark, isUnmerged);
   }
 
   async #readHints(key: Key, targets: readonly NodeId[]): Promise<StoreOutcome> {
@@ -86,16 +83,10 @@ export class StoreReader {
   }
 }
 
-function toOutcome(
-  stored: Versions,
-  watermark: GcWatermark,
-  mayBeUnsynced: boolean,
-  isUnmerged: boolean,
-): StoredVersions {
+function toOutcome(stored: Versions, watermark: GcWatermark, isUnmerged: boolean): StoredVersions {
   const { round, events } = watermark;
   const versions = applyWatermark(stored, watermark);
   const counters = round > 0 ? events : undefined;
-  let outcome: StoredVersions = { kind: "versions", versions, round, watermark: counters };
-  if (isUnmerged) outcome = { ...outcome, isUnmerged };
-  return mayBeUnsynced ? { ...outcome, mayBeUnsynced } : outcome;
+  const outcome: StoredVersions = { kind: "versions", versions, round, watermark: counters };
+  return isUnmerged ? { ...outcome, isUnmerged } : outcome;
 }

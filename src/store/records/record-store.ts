@@ -111,7 +111,6 @@ export class RecordStore {
   layout: Layout;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
-  #hasFailedCommit = false;
   /** Takes the place of the engine during `writeAtomically`. */
   #atomicWrite: AtomicWrite | undefined;
   /** The commits that remove a consistent key from the key index, until they are durable. */
@@ -153,14 +152,6 @@ export class RecordStore {
     if (record !== undefined) return this.decode(record);
     const check = target === selfTarget ? this.#deps.unrefilledKeys?.checkMiss(key) : undefined;
     return check === undefined ? noVersions : check.then(() => noVersions);
-  }
-
-  /**
-   * Whether a read of the engine could return a write of the key that is not durable. The engine shows a
-   * write before its sync, and keeps showing it if that sync fails.
-   */
-  mayBeUnsynced(key: Key): boolean {
-    return this.#hasFailedCommit || this.cache.mayHave(key);
   }
 
   /**
@@ -409,9 +400,7 @@ export class RecordStore {
     if (this.#lastCommit?.promise !== promise) {
       this.#lastCommit = new PendingCommit(promise, this.#atomicWrite !== undefined);
       this.#lastCommit.onComplete((failure) => {
-        if (failure === undefined) return;
-        this.#hasFailedCommit ||= isFatal(failure);
-        this.#deps.onFailure(failure);
+        if (failure !== undefined) this.#deps.onFailure(failure);
       });
     }
     return this.#lastCommit;

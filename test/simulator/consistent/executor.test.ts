@@ -624,6 +624,20 @@ describe("a call of the node's own program", () => {
     expect(await readAll(scenario)).toEqual([1, 1, 1]);
   });
 
+  test("never shows a write whose sync has failed", async () => {
+    const scenario = await startSole();
+    await scenario.call(1, set(1));
+    const executor = executorOf(scenario);
+    const error = new EngineError("LOG_FAILED", "the sync failed", { applied: "maybe" });
+    const spy = vi.spyOn(WalWriter.prototype, "sync").mockRejectedValueOnce(error);
+    onTestFinished(() => spy.mockRestore());
+    const { commit } = executor.update(key, setTo("2"))!;
+    const outcomes = new Promise((resolve) =>
+      commit!.onEnd((failure) => resolve([failure?.applied, executor.read(key)])),
+    );
+    expect(await scenario.settle(outcomes)).toEqual(["maybe", undefined]);
+  });
+
   test("keeps the receipt of another process's write, also across a crash", async () => {
     const scenario = await startSole();
     const { cluster } = scenario;
