@@ -53,6 +53,7 @@ import {
 } from "./checkpoint.ts";
 import { type EngineComponents, flushMemtables } from "./components.ts";
 import type { DiskSpace } from "./env/disk-space.ts";
+import type { EventLoopBudget } from "./env/event-loop-budget.ts";
 import { argumentError, EngineError, wrapSystemError } from "./errors.ts";
 import type { RawCursor } from "./iterator/raw-cursor.ts";
 import { toScanBounds } from "./iterator/scan.ts";
@@ -80,8 +81,10 @@ import {
 } from "./options.ts";
 import { decodeEntries, decodeKeys } from "./read/decoded-scan.ts";
 import {
+  acceptedWrites,
   borrowedGet,
   directGet,
+  eventLoopBudget,
   type HasDirectGet,
   pendingSync,
   type RawCursorOptions,
@@ -194,6 +197,14 @@ export class LsmEngine
 
   [pendingSync](): Promise<void> | undefined {
     return this.#components.commit.pendingSync;
+  }
+
+  [acceptedWrites](): Promise<boolean> {
+    return this.#components.commit.waitForAcceptedWrites();
+  }
+
+  get [eventLoopBudget](): EventLoopBudget {
+    return this.#components.budget;
   }
 
   [usableSpace](): Promise<number> {

@@ -8,7 +8,14 @@ export { omitBlobValues, tombstonesPassedBy } from "./iterator/scan.ts";
 export { type HalfOpenRange, type LostKeys, LostKeysError } from "./manifest/lost-keys.ts";
 export { openLocalEngine, openVolatileEngine } from "./open-local.ts";
 export { PrivateView } from "./open-private.ts";
-export { borrowValue, getDirect, openRawCursor, pendingSyncOf } from "./read/direct-get.ts";
+export {
+  acceptedWritesOf,
+  borrowValue,
+  budgetOf,
+  getDirect,
+  openRawCursor,
+  pendingSyncOf,
+} from "./read/direct-get.ts";
 export { summaryFileOf } from "./recovery/summary-file.ts";
 export {
   type ScrubbedFile,

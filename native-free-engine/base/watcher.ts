@@ -75,6 +75,19 @@ export interface ChangeSink {
   fail(error: unknown): void;
 }
 
+export interface ListedKeys<State> {
+  readonly keys: readonly string[];
+  readonly next: string | undefined;
+  /** The states that the listing has read as `read` would, by the index of their keys. Each saves a read. */
+  readonly states?: readonly (ListedState<State> | undefined)[] | undefined;
+}
+
+export interface ListedState<State> {
+  readonly state: State;
+  /** The size of its values. */
+  readonly bytes: number;
+}
+
 export interface ChangeFeed<State> {
   readonly clock: WatchClock;
   /** The position of the last commit. */
@@ -82,8 +95,9 @@ export interface ChangeFeed<State> {
   start(sink: ChangeSink): void;
   resume(): void;
   /** Lists the selected keys after `after`, including any that may have been deleted. */
-  list(after: string | undefined): Promise<{ keys: readonly string[]; next: string | undefined }>;
-  read(key: string): Promise<ReadResult<State>>;
+  list(after: string | undefined): Promise<ListedKeys<State>>;
+  /** `listed` is the key's state in the listing. The watcher reads the key again after any later report. */
+  read(key: string, listed?: State): Promise<ReadResult<State>>;
   /** Returns the code of an error after which a retry can succeed, and otherwise undefined. */
   transientCodeOf(error: unknown): string | undefined;
   close(): void;
@@ -109,14 +123,16 @@ interface Group {
   commit: (() => void) | undefined;
 }
 
-interface PendingKey {
+interface PendingKey<State> {
   readonly key: string;
   readonly group: Group;
   /** True if the listing named the key before any report did. */
   readonly isListed: boolean;
   /** Combines all the reports. A key that only the listing has named counts as having a value. */
   kind: ChangeKind;
+  /** Also true while the key has `listed`, whose read began with the request of its page. */
   isReading: boolean;
+  listed: (ListedState<State> & { readonly round: number }) | undefined;
   /** The group of a report that arrived during the read. */
   nextGroup: Group | undefined;
   firstReadAt: number | undefined;
@@ -126,6 +142,8 @@ interface ListingPage {
   readonly after: string | undefined;
   state: "due" | "running" | "failed";
   firstTryAt?: number;
+  /** The keys that were reported while the page was requested. Their listed states may be outdated. */
+  reportedKeys?: Set<string> | undefined;
 }
 
 interface QueuedEvent<State> {
@@ -141,6 +159,8 @@ const pendingMax = 4_096;
  * stop a listing. The rest of `pendingMax` stays free for reports, so a long listing does not outlast the log.
  */
 const listedPendingMax = pendingMax / 4;
+/** It also pauses while the states that it has read, and the watcher has not taken, exceed this size. */
+const listedBytesMax = 256 << 10;
 export const watchReadsMax = 256;
 /** Limit on the queued events and the expected results of running reads. */
 const aheadBytesMax = 4 << 20;
@@ -160,15 +180,16 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   readonly #feed: ChangeFeed<State>;
   readonly #budget: WatchBudget;
   readonly #delivered: DeliveredKeys;
-  readonly #pending = new Map<string, PendingKey>();
-  #unread: PendingKey[] = [];
-  #failed: PendingKey[] = [];
+  readonly #pending = new Map<string, PendingKey<State>>();
+  #unread: PendingKey<State>[] = [];
+  #failed: PendingKey<State>[] = [];
   #groups: Group[] = [];
   #events: QueuedEvent<State>[] = [];
   /** The `next` calls that wait for an event. */
   readonly #consumers: ((result: IteratorResult<Event, undefined> | Promise<never>) => void)[] = [];
   #listing: ListingPage | undefined;
   #listedPendingCount = 0;
+  #listedBytes = 0;
   #readCount = 0;
   #aheadBytes = 0;
   #expectedBytes = initialValueBytes;
@@ -317,6 +338,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     [this.#unread, this.#failed, this.#groups, this.#events] = [[], [], [], []];
     this.#listing = undefined;
     this.#listedPendingCount = 0;
+    this.#listedBytes = 0;
     this.#readyGroup = undefined;
     this.#addReads(-this.#readCount);
     this.#addAheadBytes(-this.#aheadBytes);
@@ -365,6 +387,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#groups.push(group);
     for (const [key, kind] of changes) {
       const pending = this.#pending.get(key);
+      if (!isListed) this.#listing?.reportedKeys?.add(key);
       if (pending === undefined) this.#enqueue(key, group, kind, isListed);
       else if (isListed) continue;
       else {
@@ -379,12 +402,13 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
   }
 
   #enqueue(key: string, group: Group, kind: ChangeKind, isListed: boolean): void {
-    const pending: PendingKey = {
+    const pending: PendingKey<State> = {
       key,
       group,
       isListed,
       kind,
       isReading: false,
+      listed: undefined,
       nextGroup: undefined,
       firstReadAt: undefined,
     };
@@ -413,8 +437,9 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     while (started < this.#unread.length && this.#mayRead)
       void this.#read(this.#unread[started++]!);
     if (started > 0) this.#unread = this.#unread.slice(started);
-    if (this.#listing?.state === "due" && this.#listedPendingCount < listedPendingMax)
-      void this.#list();
+    const mayList =
+      this.#listedPendingCount < listedPendingMax && this.#listedBytes <= listedBytesMax;
+    if (this.#listing?.state === "due" && mayList) void this.#list();
     if (this.#hasRoom) this.#feed.resume();
   }
 
@@ -445,8 +470,11 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#budget.aheadBytes -= bytes;
   }
 
-  async #read(pending: PendingKey): Promise<void> {
+  async #read(pending: PendingKey<State>): Promise<void> {
     const [generation, round, reservedBytes] = [this.#generation, this.#round, this.#expectedBytes];
+    const { listed } = pending;
+    pending.listed = undefined;
+    this.#listedBytes -= listed?.bytes ?? 0;
     pending.isReading = true;
     pending.firstReadAt ??= this.#feed.clock.elapsed();
     this.#addReads(1);
@@ -454,7 +482,10 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     let state: ReadResult<State>;
     let failure: { readonly error: unknown } | undefined;
     try {
-      state = await this.#feed.read(pending.key);
+      state = await this.#feed.read(
+        pending.key,
+        listed?.round === round ? listed.state : undefined,
+      );
     } catch (error) {
       failure = { error };
     }
@@ -470,7 +501,7 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     this.#schedule();
   }
 
-  #onRead(pending: PendingKey, round: number, result: ReadResult<State>): void {
+  #onRead(pending: PendingKey<State>, round: number, result: ReadResult<State>): void {
     const { key, group, nextGroup, kind } = pending;
     const read = result === "no-record" ? undefined : result;
     let bytes = eventOverheadBytes + key.length;
@@ -501,8 +532,10 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
     const listing = this.#listing!;
     listing.state = "running";
     listing.firstTryAt ??= this.#feed.clock.elapsed();
+    listing.reportedKeys = new Set();
+    const round = this.#round;
     try {
-      const { keys, next } = await this.#feed.list(listing.after);
+      const { keys, next, states = [] } = await this.#feed.list(listing.after);
       if (this.#listing !== listing) return;
       this.#listing = next === undefined ? undefined : { after: next, state: "due" };
       this.#report(
@@ -510,9 +543,17 @@ export class Watcher<State, Event> implements AsyncIterableIterator<Event, undef
         undefined,
         true,
       );
+      states.forEach((state, index) => {
+        const pending = this.#pending.get(keys[index]!);
+        if (!state || !pending?.isListed || listing.reportedKeys!.has(pending.key)) return;
+        pending.listed = { ...state, round };
+        pending.isReading = true;
+        this.#listedBytes += state.bytes;
+      });
     } catch (error) {
       if (this.#listing !== listing) return;
       listing.state = "failed";
+      listing.reportedKeys = undefined;
       this.#retryLater(error, listing.firstTryAt);
     }
   }

@@ -75,7 +75,12 @@ export class VersionRetention {
   #snapshotStripeOf(sequence: number): number {
     const snapshots = this.#snapshots;
     let stripe = 0;
-    while (stripe < snapshots.length && snapshots[stripe]!.sequence < sequence) stripe++;
+    let end = snapshots.length;
+    while (stripe < end) {
+      const middle = (stripe + end) >>> 1;
+      if (snapshots[middle]!.sequence < sequence) stripe = middle + 1;
+      else end = middle;
+    }
     return stripe;
   }
 

@@ -2,6 +2,7 @@
 
 import type { Snapshot } from "../api.ts";
 import type { ByteRange } from "../base/lookup-result.ts";
+import type { EventLoopBudget } from "../env/event-loop-budget.ts";
 import type { RawCursor } from "../iterator/raw-cursor.ts";
 
 /** Keys of the methods. Symbols keep them out of the engine's public names. */
@@ -9,6 +10,8 @@ export const directGet = Symbol("directGet");
 export const borrowedGet = Symbol("borrowedGet");
 export const rawCursor = Symbol("rawCursor");
 export const pendingSync = Symbol("pendingSync");
+export const acceptedWrites = Symbol("acceptedWrites");
+export const eventLoopBudget = Symbol("eventLoopBudget");
 
 export interface RawCursorOptions {
   /** The cursor keeps both keys, so the caller must not change them. */
@@ -29,6 +32,8 @@ export interface HasDirectGet {
   ): ByteRange | undefined | Promise<ByteRange | undefined>;
   [rawCursor](options: RawCursorOptions): RawCursor;
   [pendingSync](): Promise<void> | undefined;
+  [acceptedWrites](): Promise<boolean>;
+  readonly [eventLoopBudget]: EventLoopBudget;
 }
 
 /**
@@ -69,4 +74,17 @@ export function openRawCursor(engine: object, options: RawCursorOptions): RawCur
  */
 export function pendingSyncOf(engine: object): Promise<void> | undefined {
   return (engine as HasDirectGet)[pendingSync]();
+}
+
+/**
+ * Waits until every write that the engine has accepted is visible, and durable if it has `sync`. Resolves with
+ * false if a write has failed meanwhile. Never rejects.
+ */
+export function acceptedWritesOf(engine: object): Promise<boolean> {
+  return (engine as HasDirectGet)[acceptedWrites]();
+}
+
+/** Returns the budget with which a caller of these reads bounds its work in one event-loop turn. */
+export function budgetOf(engine: object): EventLoopBudget {
+  return (engine as HasDirectGet)[eventLoopBudget];
 }

@@ -295,6 +295,20 @@ export class GroupCommit {
     return isDurable ? undefined : this.#lastSyncAck?.promise;
   }
 
+  /** See `acceptedWritesOf` in read/direct-get.ts. */
+  async waitForAcceptedWrites(): Promise<boolean> {
+    const rollbackError = this.#lastRollbackError;
+    try {
+      // A stalled write fails by itself if its WAL cannot be created.
+      await this.#stalledWrites.at(-1)?.deferred.promise;
+      await this.waitForEarlierWrites();
+      await this.pendingSync;
+    } catch {
+      return false;
+    }
+    return this.#failure === undefined && this.#lastRollbackError === rollbackError;
+  }
+
   /** Makes everything written so far durable. */
   async syncAll(): Promise<void> {
     await this.waitForWrites();

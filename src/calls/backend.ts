@@ -18,6 +18,8 @@ export interface CallBackend {
   ring(): RingState | undefined;
   /** The time that the call's next command may take. */
   remainingMs(): Millis;
+  /** Set if the call can be cancelled. Sends the commands that clean up after it. */
+  readonly uncancelled?: Pick<CallBackend, "send"> | undefined;
 }
 
 export interface NodeReply {

@@ -11,6 +11,7 @@ import { retryMs } from "../model/base/timeouts.ts";
 import type { Command, CommandOf, ResultOf } from "../protocol/commands.ts";
 import { type CallBackend, type NodeReply, unexpectedReplyError } from "./backend.ts";
 import { retry } from "./retry.ts";
+import { type OneInstant, ViewLease } from "./view-lease.ts";
 
 export interface Listing {
   readonly bucket: string;
@@ -28,6 +29,8 @@ export interface Listing {
   readonly countOnly?: boolean | undefined;
   /** Lets a sole member in this thread list keys that have no value. */
   readonly allowsAbsentKeys?: boolean | undefined;
+  /** Makes a sole member read all pages at one instant. Default: each page has the current data. */
+  readonly oneInstant?: OneInstant | undefined;
   readonly snapshot?: SnapshotPlan | undefined;
   /** The read quorum of an ordinary bucket. Default: that of the bucket. */
   readonly r?: number | undefined;
@@ -76,10 +79,15 @@ export async function* keyOrderPages(
   options: PagingOptions = {},
 ): Pages {
   let { limit: remaining, onDegraded } = listing;
-  const fetchPage = (after: Key | undefined): Promise<Page> => {
+  using lease = listing.oneInstant && new ViewLease(backend, listing.oneInstant);
+  const fetchPage = async (after: Key | undefined): Promise<Page> => {
     const limit = Math.min(remaining, listing.countOnly ? countedPageKeysMax : pageKeysMax);
-    const command = keyOrderCommand(listing, after, { limit, deadlineMs: backend.remainingMs() });
-    return readPage(backend, command, options);
+    const view = lease?.requestFor(limit === remaining);
+    const deadlineMs = backend.remainingMs();
+    const command = keyOrderCommand(listing, after, { limit, deadlineMs, view });
+    const page = await readPage(backend, command, options);
+    lease?.onPage(command, page);
+    return page;
   };
   let pending = remaining > 0 ? fetchPage(listing.after) : undefined;
   while (pending !== undefined) {
@@ -129,7 +137,7 @@ export async function readPage(
 export function keyOrderCommand(
   listing: Omit<Listing, "limit">,
   after: Key | undefined,
-  { limit, deadlineMs }: Pick<CommandOf<"range">, "limit" | "deadlineMs">,
+  { limit, deadlineMs, view }: Pick<CommandOf<"range">, "limit" | "deadlineMs" | "view">,
 ): CommandOf<"range"> {
   const { bucket, reverse, keysOnly = false, wantsContexts, countOnly, snapshot, r } = listing;
   const range =
@@ -144,6 +152,7 @@ export function keyOrderCommand(
     countOnly,
     allowsAbsentKeys: listing.allowsAbsentKeys,
     snapshot,
+    view,
     isSloppy: listing.isSloppy,
     strict: listing.strict,
     r,

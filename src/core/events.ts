@@ -18,6 +18,7 @@ import type {
   Ticket,
 } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
+import type { ReportedExpiries } from "../model/base/local-reads.ts";
 import type { PubSubCall } from "../model/base/pubsub-messages.ts";
 import type { ScanFilter } from "../model/base/scan-filter.ts";
 import type { StoredLock } from "../model/base/stuck-locks.ts";
@@ -29,7 +30,7 @@ import type { BucketResolver, RingState } from "../model/ring/ring-state.ts";
 import type { Edit } from "../model/versions/edit.ts";
 import type { WatermarkUpdate } from "../model/versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "../model/versions/versions.ts";
-import type { Command, KeyCommand, RangeQuery, Result } from "../protocol/commands.ts";
+import type { Command, CommandOf, KeyCommand, RangeQuery, Result } from "../protocol/commands.ts";
 import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "../protocol/messages.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { DiskSpace } from "./base/disk-space.ts";
@@ -320,6 +321,17 @@ export type StoreWork =
     }
   /** Removes each key from the key index if its record is still this committed tombstone. Outcome: `durable`. */
   | { readonly kind: "unindex"; readonly tombstones: readonly Entry[] }
+  /**
+   * Reads the command's page from a view of a sole member. Outcome: `view-page`, or `no-view` if the store
+   * never had the command's view, and may not open one.
+   */
+  | {
+      readonly kind: "view-page";
+      readonly command: CommandOf<"range">;
+      readonly mayOpen: boolean;
+      readonly keysMax: number;
+      readonly reported?: ReportedExpiries | undefined;
+    }
   /** Lets pages skip each expired key whose record still has this committed stamp. Outcome: `durable`. */
   | { readonly kind: "skip-expired"; readonly run: readonly Entry[] }
   /** Takes an engine snapshot, which has every durable write. Outcome: `snapshot`. */
@@ -564,6 +576,21 @@ export type StoreOutcome =
       readonly isMostlyTombstones?: true | undefined;
       readonly round: number;
     }
+  | {
+      readonly kind: "view-page";
+      readonly entries: readonly Entry[];
+      /** Set for a count, whose `entries` are empty. */
+      readonly count?: number | undefined;
+      /** The last key that the page has examined. Undefined at the end of the range. */
+      readonly next: Key | undefined;
+      /** The ID of the view, if it is still open. */
+      readonly view?: string | undefined;
+      /** The keys of a lookup whose values have expired, although the store does not have that expiry yet. */
+      readonly expired?: readonly Key[] | undefined;
+      /** As in `entries`. */
+      readonly isMostlyTombstones?: boolean | undefined;
+    }
+  | { readonly kind: "no-view" }
   /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */
   | {
       readonly kind: "live-keys";

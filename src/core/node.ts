@@ -20,7 +20,7 @@ import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
 import { valueEvaluator } from "../model/updates/evaluator.ts";
 import type { HealthIssue } from "../protocol/admin/health-issues.ts";
 import { isInGroup } from "../protocol/codec/kinds.ts";
-import type { Command, CommandOf, Result } from "../protocol/commands.ts";
+import type { Command, Result } from "../protocol/commands.ts";
 import type {
   Heartbeat,
   Message,
@@ -57,7 +57,6 @@ import type {
 import { HintedHandoff } from "./hinted-handoff/handoff.ts";
 import type { NodeContext, PeerView, Propose } from "./node-context.ts";
 import { Handovers } from "./owner/handovers.ts";
-import type { SolePage } from "./pages/sole-page.ts";
 import { Gossip } from "./peers/gossip.ts";
 import type { HealthView } from "./peers/health.ts";
 import { HeldMessages } from "./peers/held-messages.ts";
@@ -511,14 +510,6 @@ export class Node implements EffectSink {
   /** True while a `modify` has reserved the key, or waits to. */
   isReserved(key: Key): boolean {
     return this.#coordinator.reservations.has(key);
-  }
-
-  /** Plans a page of a consistent bucket that needs no event, or returns undefined. Call only between events. */
-  planDirectPage(command: CommandOf<"range">): SolePage | undefined {
-    this.#backgroundBudget.onClientRequest();
-    if (this.#epochs.unsavedRing !== undefined || command.r !== undefined) return undefined;
-    const page = this.#coordinator.planSolePage(command);
-    return page?.isConsistent ? page : undefined;
   }
 
   /** Loads persistent state. Call once, before the first event. */

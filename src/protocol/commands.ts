@@ -192,6 +192,8 @@ export type WireResult =
       readonly count?: number | undefined;
       /** The next page starts after this key. Undefined at the end of the partition or range. */
       readonly next: Key | undefined;
+      /** The ID of the view that the page was read from, if that is still open. */
+      readonly view?: string | undefined;
       /** True if a row read had too few complete owners, so that the page may lack rows. */
       readonly degraded?: boolean | undefined;
     }
@@ -257,7 +259,7 @@ export const commandTraits = {
   // Hedged only if it just reads.
   atomic: { access: "write", hedge: "if-silent", ops: ["atomic"] },
   scan: { access: "read", hedge: "if-silent", ops: ["scan"] },
-  range: { access: "read", hedge: "if-silent", ops: ["scan"] },
+  range: { access: "read", hedge: "if-silent", ops: ["scan", "get"] },
   // The request metrics omit polls, because their wait is not latency.
   changes: { access: "read", hedge: "never", ops: [] },
   // Admin commands can run for a long time and are not idempotent.
@@ -316,6 +318,7 @@ export function opOf(command: Command): (typeof commandTraits)[Command["kind"]][
     const { kind } = command.update;
     return isReadOnly(command) ? "get" : kind === "set" || kind === "redis" ? "put" : kind;
   }
+  if (command.kind === "range" && command.keys !== undefined) return "get";
   if (command.kind === "range" || command.kind === "changes") return "scan";
   return command.kind === "put" && command.value === undefined ? "delete" : command.kind;
 }

@@ -6,6 +6,7 @@
 import type { Millis, Partition } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
 import type { KeyRange } from "../model/base/key-range.ts";
+import type { ViewRequest } from "../model/base/local-reads.ts";
 import type { SnapshotPlan } from "../model/base/snapshot.ts";
 import type { Poll } from "../model/base/watch-poll.ts";
 import type { KeyOperation } from "../model/updates/atomic.ts";
@@ -179,6 +180,10 @@ export interface WireRange extends RangeQuery, PageFields {
   readonly kind: "range";
   /** Reads this snapshot. The page then includes the locks of transactions. */
   readonly snapshot?: SnapshotPlan | undefined;
+  /** Keeps the pages of a sole member's consistent bucket at one instant. */
+  readonly view?: ViewRequest | undefined;
+  /** Makes a sole member read these keys of a consistent bucket. `range` is then empty (calls/lookup.ts). */
+  readonly keys?: readonly Uint8Array[] | undefined;
   /** Lets a row read of an ordinary bucket use fallback nodes. The page may then be degraded. */
   readonly isSloppy?: boolean | undefined;
   /** Makes a row read count only owners, and also wait for the pending owners of a moving partition. */

@@ -14,9 +14,7 @@ import { oldGenerationBytes } from "../../native-free-engine/base/old-generation
 import { performance, setImmediate } from "../../native-free-engine/base/real-timers.ts";
 import { EventLoopBudget, log2BytesPerWorkUnit } from "../../native-free-engine/online-repair.ts";
 import { contextFor, foundResult } from "../core/consistent/register.ts";
-import type { StoreOutcome } from "../core/events.ts";
 import type { Node } from "../core/node.ts";
-import { isMostlyTombstones } from "../core/pages/page-replica.ts";
 import type { Millis } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
 import { formatKeyVersion } from "../model/versions/ballots.ts";
@@ -25,14 +23,13 @@ import type { CommandOf, ResultOf } from "../protocol/commands.ts";
 import type { PageResults, Replacement } from "../protocol/page-write.ts";
 import type { Store } from "../store/store.ts";
 import type { ProtocolStats } from "./metrics/request-metrics.ts";
-import { sealContext, versionSignerOf, withCountOnly } from "./requests/client-results.ts";
+import { sealContext, versionSignerOf } from "./requests/client-results.ts";
 import type { RequestService } from "./requests/request-service.ts";
-import { sampleCommand } from "./requests/sampled-calls.ts";
 
 export interface DirectReadsDeps {
   readonly requests: Pick<RequestService, "node" | "isDraining" | "keySampler">;
   readonly stats: ProtocolStats;
-  readonly core: Pick<Node, "planDirectPage" | "slowRequests">;
+  readonly core: Pick<Node, "slowRequests">;
   readonly store: Pick<Store, "run">;
   /** The clock of the core's events. */
   readonly clock: { now(): Millis };
@@ -41,16 +38,6 @@ export interface DirectReadsDeps {
   onPage?(command: CommandOf<"range">): void;
 }
 
-interface DirectPage {
-  readonly result: ResultOf<"page">;
-  readonly signedContext: undefined;
-  readonly signVersion: SignVersion | undefined;
-}
-
-/** Further pages are sent as requests, which the node's load shedding limits. */
-const pendingPagesMax = 16;
-/** Makes the event-loop budget read its clock after each page. */
-const workUnitsPerPage = 16;
 /** The memory of a result, besides its value. */
 const resultOverheadBytes = 512;
 /** The results that wait for a later turn may take this share of V8's old generation. Further reads queue. */
@@ -70,7 +57,6 @@ export class DirectReads {
   /** Includes released results, until none is left. */
   #waitingBytes = 0;
   #waitingBytesMax: number | undefined;
-  #pendingPageCount = 0;
 
   constructor(deps: DirectReadsDeps) {
     this.#deps = deps;
@@ -107,29 +93,8 @@ export class DirectReads {
     return { result, signVersion: versionSignerOf(requests.node) };
   }
 
-  async page(command: CommandOf<"range">): Promise<DirectPage | undefined> {
-    const { requests, stats, core, store, clock } = this.#deps;
-    // A count from memory would otherwise never let timers run.
-    if (this.#budget.shouldYield(workUnitsPerPage)) await this.waitForTime();
-    if (requests.isDraining || this.#pendingPageCount >= pendingPagesMax) return undefined;
-    const startedAt = performance.now();
-    const plan = core.planDirectPage(command);
-    if (plan === undefined) return undefined;
-    this.#pendingPageCount += 1;
-    const outcome = await new Promise<StoreOutcome>((resolve) => store.run(plan.work, resolve));
-    this.#pendingPageCount -= 1;
-    const page = plan.finish(clock.now(), outcome);
-    if (page === undefined) return undefined;
-    const result = command.countOnly ? withCountOnly(page) : page;
-    const signVersion = command.wantsContexts ? versionSignerOf(requests.node) : undefined;
-    const durationMs = performance.now() - startedAt;
-    stats.scan.record("OK", durationMs);
-    const start = { bucket: command.bucket, bytes: command.range.gte };
-    const cause = isMostlyTombstones(outcome) ? "tombstones" : "replica";
-    core.slowRequests.onDirectRead("scan", start, durationMs, cause);
-    sampleCommand(requests.keySampler, command, result);
-    this.#deps.onPage?.(command);
-    return { result, signedContext: undefined, signVersion };
+  async page(): Promise<undefined> {
+    return undefined;
   }
 
   writePage(): Promise<PageResults> | undefined {

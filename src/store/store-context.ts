@@ -57,8 +57,8 @@ export interface StoreContext {
   readonly unrefilledKeys?: UnrefilledKeysView | undefined;
   /** Assigns each new write its dot: a unique pair of writer ID and counter. */
   readonly dotAllocator: DotAllocator;
-  /** Applies the given expiry horizons. Default: the current ones. */
-  decode(record: Uint8Array, horizons?: readonly Horizon[]): Versions;
+  /** Applies the given expiry horizons. Default: the current ones. The record is `bytes[start, end)`. */
+  decode(bytes: Uint8Array, horizons?: readonly Horizon[], start?: number, end?: number): Versions;
   /** Like `decode`, but also accepts a header, whose values are all zeros. */
   decodeMetadata(entry: Uint8Array, horizons?: readonly Horizon[]): Versions;
 }

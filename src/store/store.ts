@@ -8,7 +8,12 @@
 
 import { assert, unreachable } from "../../native-free-engine/base/assert.ts";
 import { changeLogBytesDefault } from "../../native-free-engine/base/change-log.ts";
-import { dateNow, performance, sleep } from "../../native-free-engine/base/real-timers.ts";
+import {
+  dateNow,
+  performance,
+  setTimeout,
+  sleep,
+} from "../../native-free-engine/base/real-timers.ts";
 import { type EngineError, isFileDamage } from "../../native-free-engine/errors.ts";
 import type { Engine, WriteOptions } from "../../native-free-engine/index.ts";
 import {
@@ -17,9 +22,11 @@ import {
   reclaimIfLow,
 } from "../../native-free-engine/online-repair.ts";
 import type { StoreOutcome, StoreWork, StoreWorkOf } from "../core/events.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, toError } from "../errors.ts";
 import type { DamagedTable, ScrubAction, ScrubReport } from "../model/base/damage.ts";
+import { failed } from "../model/base/failure.ts";
 import type { Actor, Partition } from "../model/base/ids.ts";
+import { findBucket } from "../model/ring/buckets.ts";
 import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
 import { VectorPruner } from "../model/versions/vector-pruner.ts";
 import { decodeRing } from "../protocol/codec/ring.ts";
@@ -44,6 +51,8 @@ import { StartupScan } from "./maintenance/startup-scan.ts";
 import { loadSummary, saveSummary } from "./maintenance/summary.ts";
 import { StoreGc } from "./maintenance/tombstone-gc.ts";
 import { isFatal, type OutcomeCallback, OutcomeQueue } from "./outcomes.ts";
+import { LocalReads } from "./reads/local-reads.ts";
+import { ViewPages } from "./reads/view-pages.ts";
 import { NewestRecords } from "./records/newest-records.ts";
 import { StoreReader } from "./records/reads.ts";
 import { RecordStore } from "./records/record-store.ts";
@@ -71,6 +80,8 @@ export interface StoreOptions {
   readonly clock?: StoreClock;
   /** Paces the startup scan, and waits for stale locks. Default: the system's timers. */
   readonly sleep?: (ms: number) => Promise<void>;
+  /** Paces the checks of open views. Default: a timer that does not keep the process alive. */
+  readonly idleSleep?: (ms: number) => Promise<void>;
   /** A smaller store saves no summary, because a scan costs about as much. Default: 8 MiB. */
   readonly summaryStoreBytesMin?: number;
   /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
@@ -118,6 +129,11 @@ const keysPerDeleteBatch = 256;
 export class Store {
   /** The executor reads and writes through this object. */
   readonly newestRecords: NewestRecords;
+  /** The listings, counts and reads of several keys of a sole member. */
+  readonly reads: LocalReads;
+  /** The saved ring. */
+  #ring: RingState | undefined;
+  readonly #viewPages: ViewPages;
   /** Partitions whose local data is being deleted. */
   readonly #droppingPartitions = new Set<Partition>();
   readonly #context: StoreContext;
@@ -159,7 +175,10 @@ export class Store {
     const ring = saved && decodeRing(saved);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
     const layout = layoutOf(ring, options.vectorEntriesMax !== undefined);
-    return new Store(options, actors, watermarks, horizons, layout, await loadProgress(engine));
+    const progress = await loadProgress(engine);
+    const store = new Store(options, actors, watermarks, horizons, layout, progress);
+    store.#ring = ring;
+    return store;
   }
 
   private constructor(
@@ -223,7 +242,7 @@ export class Store {
         },
       }),
       unrefilledKeys: options.healing?.unrefilledKeys,
-      decode: (record, past) => this.#records.decode(record, past),
+      decode: (bytes, past, start, end) => this.#records.decode(bytes, past, start, end),
       decodeMetadata: (entry, past) => this.#records.decodeMetadata(entry, past),
     };
     this.#context = context;
@@ -264,6 +283,20 @@ export class Store {
     this.#reader = new StoreReader({ records, outcomes, ...context });
     this.#pageReader = new PageReader(context);
     this.#snapshots = new StoreSnapshots(context);
+    this.reads = new LocalReads({
+      actors,
+      expiredRanges,
+      isSound: listingDeps.isSound,
+      idleSleep: options.idleSleep ?? unreferencedSleep,
+      bucketEpochOf: (bucket) =>
+        (this.#ring && findBucket(this.#ring, bucket)?.consistency?.createdIn) ?? 0,
+      toCallerError: (error) => {
+        const { code, message } = outcomes.toFailure(error);
+        return toError(failed(code, message));
+      },
+      ...context,
+    });
+    this.#viewPages = new ViewPages({ reads: this.reads, newId: newActor, ...context });
     this.#checkpoints = new StoreCheckpoints(context, options.checkpoint);
     const hasSummary = loadSummary(context);
     context.index.start();
@@ -343,6 +376,7 @@ export class Store {
 
   /** Call before a quarantine, which may remove overwritten values that a snapshot still reads. */
   closeSnapshots(): Promise<void> {
+    this.reads.releaseAll();
     this.#checkpoints.releaseAll();
     return this.#snapshots.closeAll();
   }
@@ -350,6 +384,7 @@ export class Store {
   /** Rejects new work and waits for pending writes and GC. The engine stays open. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.reads.close();
     this.#context.changes.close();
     this.#startupScan?.stop();
     await this.#context.index.stop();
@@ -498,6 +533,8 @@ export class Store {
         if (work.hintTargets) return readHintedRows(this.#context, work, work.hintTargets);
         if (work.isForWatch) return this.#listForWatch(work);
         return this.#liveKeys.read(work, () => this.#listRecords(work));
+      case "view-page":
+        return this.#viewPages.read(work);
       case "skip-expired":
         await this.#expiredRanges.addCommitted(work.run);
         return { kind: "durable" };
@@ -611,6 +648,7 @@ export class Store {
     horizons.mayAdvance = false;
     await engine.batch(ringWrites(bytes), options);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
+    this.#ring = ring;
     this.#records.layout = layoutOf(ring, this.#records.layout.keepTimes);
     this.#context.index.start();
   }
@@ -660,4 +698,8 @@ export class Store {
 
 function mayAdvanceHorizons(ring: RingState | undefined): boolean {
   return ring?.members.some(({ id }) => isSoleMember(ring, id)) ?? false;
+}
+
+function unreferencedSleep(ms: number): Promise<void> {
+  return new Promise((resolve) => setTimeout(resolve, ms).unref());
 }

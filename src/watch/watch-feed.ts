@@ -24,6 +24,7 @@ import {
 import {
   type ChangeFeed,
   type ChangeSink,
+  type ListedState,
   type ReadResult,
   staleAfterMs,
 } from "../../native-free-engine/base/watcher.ts";
@@ -39,8 +40,10 @@ import { consistentBucketsOf, majorityOf } from "../model/ring/consistent-bucket
 import type { RingState } from "../model/ring/ring-state.ts";
 import { dcToFollow, ownersIn } from "../model/ring/watched-owners.ts";
 import { isConsistentContext } from "../model/versions/ballots.ts";
+import { payloadBytesOf } from "../model/versions/versions.ts";
 import { decodeUnverifiedContext } from "../protocol/codec/signed-context.ts";
-import type { CommandOf, Result, ResultOf } from "../protocol/commands.ts";
+import type { CommandOf, PageEntry, Result, ResultOf } from "../protocol/commands.ts";
+import { foundOfEntry, hasViews } from "../protocol/view-entries.ts";
 import { WatchCursors, type WatchPosition } from "./watch-cursor.ts";
 import { Follower, type FollowerDeps } from "./watch-follower.ts";
 import { PollHistory } from "./watch-history.ts";
@@ -188,12 +191,16 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
   async list(after: string | undefined): ReturnType<ChangeFeed<WatchedRead>["list"]> {
     const prefix = fromLatin1(this.#selection.prefix ?? "");
     const range = keyRangeOf({ prefix, gt: after === undefined ? undefined : fromLatin1(after) });
+    // A sole member's page shows each key as a get would, so the watch starts at the cost of one scan.
+    const hasStates = hasViews(this.#host.ring(), this.#bucket);
+    const { epoch } = this.#host.ring();
     const { entries, next } = await this.#host.list({
       kind: "range",
       bucket: this.#bucket,
       range,
       reverse: false,
-      keysOnly: true,
+      keysOnly: !hasStates,
+      wantsContexts: hasStates,
       limit: pageKeysMax,
       watchDc: this.#dc,
       deadlineMs: this.#host.timeoutMs,
@@ -201,13 +208,17 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
     return {
       keys: entries.map(({ key }) => toLatin1(key.bytes)),
       next: next && toLatin1(next.bytes),
+      states:
+        hasStates && this.#host.ring().epoch === epoch ? entries.map(listedStateOf) : undefined,
     };
   }
 
-  async read(key: string): Promise<ReadResult<WatchedRead>> {
+  async read(key: string, listed?: WatchedRead): Promise<ReadResult<WatchedRead>> {
     // The new data centre may not have the states that the watch has shown yet.
     if (this.#dcChange !== undefined) await this.#dcChange.promise;
-    const state = await this.#states.read(key, () => this.get(key));
+    const hasExpired = listed?.result.expiries?.some((at) => at > 0 && at <= this.clock.now());
+    const get = () => (listed && !hasExpired ? Promise.resolve(listed) : this.get(key));
+    const state = await this.#states.read(key, get);
     const { values, written, version, expiries = [] } = state.result;
     if (values.length === 0) return hasFoundRecord(state) ? undefined : "no-record";
     const metadata = `${version ?? written.map(({ time }) => time)} ${expiries}`;
@@ -540,6 +551,12 @@ export class ClusterFeed implements ChangeFeed<WatchedRead> {
 function hasFoundRecord({ context }: WatchedRead): boolean {
   const known = decodeUnverifiedContext(context ?? new Uint8Array(0));
   return known.vector.length + known.dots.length > 0 && !isConsistentContext(known);
+}
+
+function listedStateOf(entry: PageEntry): ListedState<WatchedRead> | undefined {
+  const { versions, signedContext: context } = entry;
+  if (versions.siblings.length !== 1 || context === undefined) return undefined;
+  return { state: { result: foundOfEntry(entry), context }, bytes: payloadBytesOf(entry) };
 }
 
 /** Math.random suffices: another caller who guessed the ID could only make the watch poll again. */

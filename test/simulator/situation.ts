@@ -243,6 +243,7 @@ export function chooseSituation(options: RunOptions): Situation {
     ...(hasOverload ? ["call-burst"] : []),
     ...(isSole ? ["get", pick("sole transaction", ["atomic", "transfer"])] : []),
     ...(isSole && pick("sole clear", [true, true, true, false]) ? ["clear"] : []),
+    ...(isSole && pick("sole listings", [true, true, false]) ? ["moved-keys"] : []),
     ...subset(["increment", "patch", "drop-bucket", "atomic"], 50),
     ...subset(["transaction", "log"], 40),
   ])
@@ -251,6 +252,7 @@ export function chooseSituation(options: RunOptions): Situation {
         ? hasConsistent
         : !isConsistent || !ordinaryOnly.includes(name),
     )
+    .filter((name) => name !== "moved-keys" || (isSole && hasConsistent))
     // A backup would copy the large values, or the keys of the burst, several times a second.
     .filter((name) => !(hasLoad || hasOverload) || name !== "backup");
   const changePercent = hasBurst ? 0 : pick("changes", lasting ? [0, 0, 15] : [0, 15, 30, 30, 60]);
@@ -325,6 +327,8 @@ export function chooseSituation(options: RunOptions): Situation {
         ...pick("batch-work", [{}, {}, {}, { batchWorkBytesMax: 66 << 10 }]),
         // Anti-entropy then needs several pages for a few keys.
         ...pick("digest-page", lasting || hasOverload ? [{}] : [{}, { digestsPerPageMax: 2 }]),
+        // Another process then needs several pages for a few keys.
+        ...(operations.includes("moved-keys") && { viewPageKeysMax: 2 }),
       },
     },
     seconds,

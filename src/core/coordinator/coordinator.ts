@@ -37,8 +37,7 @@ import { checkOrdinaryUpdate, toConsistentCommand } from "../owner/to-owner-comm
 import { PendingRange } from "../pages/range.ts";
 import { mayCountAtReplicas, PendingRangeCount } from "../pages/range-count.ts";
 import { PendingScan } from "../pages/scan.ts";
-import { SolePage } from "../pages/sole-page.ts";
-import { PendingSoleRange } from "../pages/sole-range.ts";
+import { PendingViewPage, readsView } from "../pages/view-page.ts";
 import { PendingForward } from "../quorum/forward.ts";
 import { ForwardReceiver, type Origin } from "../quorum/forward-receiver.ts";
 import { PendingGet } from "../quorum/get.ts";
@@ -208,10 +207,6 @@ export class Coordinator {
     caller?: CallerId,
   ): void {
     this.#admitRequest(now, shiftSendTime(command, now, now), answer, localOrigin(caller));
-  }
-
-  planSolePage(command: CommandOf<"range">): SolePage | undefined {
-    return SolePage.plan(this.#deps, command);
   }
 
   /** Starts the queued gets and puts. */
@@ -686,8 +681,8 @@ export class Coordinator {
   }
 
   #rangeRequestFor(command: CommandOf<"range">, answer: ResultCallback): PendingRequest {
-    const [deps, id, page] = [this.#deps, ++this.#lastRequestId, this.planSolePage(command)];
-    if (page !== undefined) return new PendingSoleRange(deps, id, page, answer);
+    const [deps, id] = [this.#deps, ++this.#lastRequestId];
+    if (readsView(deps, command)) return new PendingViewPage(deps, id, command, answer);
     const { bucket, range, snapshot } = command;
     const position = snapshot === undefined ? rowPositionOf(bucket, range) : undefined;
     if (position !== undefined) return new PendingRowRead(deps, id, command, answer, position);

@@ -152,7 +152,9 @@ export function mergePages(pages: readonly ReplicaPage[], options: MergePagesOpt
       unconfirmedAt.push(merged.length);
       lacksCopies ||= !isLocked;
     }
-    merged.push(options.keysOnly ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
+    // A watch must read an unconfirmed key, so it does not get the value.
+    const omitsValue = options.keysOnly || (isUnconfirmed && options.isForWatch);
+    merged.push(omitsValue ? { key, versions: noVersions } : pageEntryOf(key, record, rule));
   }
   return { entries: merged, next: endKey, unconfirmedAt, lacksCopies, ...committed };
 }

@@ -54,6 +54,8 @@ export const quorumDefaults = {
   batchWorkBytesMax,
   /** Limit on the key digests in one message of anti-entropy. */
   digestsPerPageMax,
+  /** Limit on the keys that one page of a sole member counts or returns. `pageKeysMax` also limits the latter. */
+  viewPageKeysMax: 32_768,
   /** Maximum requests that may keep waiting for replicas after the client has its result. */
   backgroundRequestsMax: 8_192,
   /** See `BacklogTuning`. */

@@ -2,7 +2,7 @@
 
 import { unreachable } from "../../../native-free-engine/base/assert.ts";
 import { type Failed, failed } from "../../model/base/failure.ts";
-import { type Key, keyOf } from "../../model/base/key.ts";
+import { type Key, keyOf, LazyKey } from "../../model/base/key.ts";
 import type { KeyRange } from "../../model/base/key-range.ts";
 import {
   bucketBytesMax,
@@ -75,6 +75,9 @@ export function validateCommand(command: DataCommand, limits: RingLimits): Faile
       return (
         validateBounds(command.range) ??
         checkRowRange(command.bucket, command.range, command.strict === true) ??
+        command.keys
+          ?.map((bytes) => validateKey(new LazyKey(command.bucket, bytes)))
+          .find(Boolean) ??
         validateLimit(command.limit) ??
         validateQuorum("r", command.r, limits.n) ??
         validateSnapshot(command.snapshot, limits.partitions)

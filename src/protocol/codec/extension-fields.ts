@@ -33,7 +33,7 @@ import { healthReport } from "./health.ts";
 import { encodedKeyBytesMin, readBucket, readKey, writeKey } from "./key.ts";
 import type { MessageKind } from "./kinds.ts";
 import { block, type Codec, list, oneOf, optional, struct, text, varint } from "./layout.ts";
-import { snapshotPlan } from "./range.ts";
+import { snapshotPlan, viewRequest } from "./range.ts";
 import type { WireReader } from "./reader.ts";
 import { readRedisReplies, redisAtomic, writeRedisReplies } from "./redis.ts";
 import {
@@ -341,6 +341,9 @@ export const extensionFields: readonly Field[] = [
   property(133, result("found"), "ttlRecord", ttlRecord),
   property(133, put, "ttlRecord", ttlRecord),
   property(181, ring, "recentRemovals", recentRemovals),
+  property(191, command("range"), "view", viewRequest),
+  property(191, result("page"), "view", text),
+  property(193, command("range"), "keys", list(block, 1, pageKeysMax)),
 ];
 
 function field<T>(

@@ -2,11 +2,12 @@
 
 import type { Partition } from "../../model/base/ids.ts";
 import { membersMax } from "../../model/base/limits.ts";
+import { type ViewRequest, viewSteps } from "../../model/base/local-reads.ts";
 import type { SnapshotPlan, SnapshotSource } from "../../model/base/snapshot.ts";
 import type { RangeQuery } from "../commands.ts";
 import type { MessageOf } from "../messages.ts";
 import { readBucket, readCursor, writeCursor } from "./key.ts";
-import { list, struct, varint } from "./layout.ts";
+import { list, oneOf, struct, text, varint } from "./layout.ts";
 import type { WireReader } from "./reader.ts";
 import { readEntries, writeEntries } from "./versions.ts";
 import type { WireWriter } from "./writer.ts";
@@ -30,6 +31,8 @@ export const snapshotPlan = struct<SnapshotPlan>({
   sources: list(snapshotSource, 3, membersMax),
   quorums: perPartition,
 });
+
+export const viewRequest = struct<ViewRequest>({ id: text, step: oneOf(viewSteps, "view step") });
 
 export function writeRangeQuery(writer: WireWriter, query: RangeQuery): void {
   const { gte, lt } = query.range;

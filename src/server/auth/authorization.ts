@@ -77,7 +77,8 @@ export function authorizeCommand(principal: Principal, command: Command): Failed
   if (principal.scopes === undefined || isWithinScopes(command, principal.scopes)) return undefined;
   // Name no command, because a put or delete is often refused at its preceding read.
   const listing = command.kind === "changes" ? "this watch" : "a scan of this prefix";
-  const action = "key" in command ? "access to this key" : listing;
+  const isLookup = command.kind === "range" && command.keys !== undefined;
+  const action = "key" in command || isLookup ? "access to this key" : listing;
   return forbidden(`${principal.name} is limited to key prefixes that do not allow ${action}`);
 }
 
@@ -142,6 +143,10 @@ function isWithinScopes(command: DataCommand, scopes: readonly Scope[]): boolean
     return command.operations.every(({ key }) =>
       scopes.some((scope) => scopeContains(scope, key.bucket, key.bytes)),
     );
+  if (command.kind === "range" && command.keys !== undefined) {
+    const { bucket, keys } = command;
+    if (!authorizeSelection({ scopes }, { bucket, prefix: undefined, keys })) return false;
+  }
   if (command.kind !== "changes") return scopes.some((scope) => isWithinScope(command, scope));
   return command.mode === "end" || authorizeSelection({ scopes }, command);
 }

@@ -107,9 +107,15 @@ export const getBatch = withJsonBody(keysBody, async (request, query, body) => {
     valueBytes[index] = bytes;
     totalBytes += bytes;
   };
-  while (reads.length < keys.length && totalBytes < responseBytesTarget && refusal === undefined) {
+  const hasRoom = (): boolean => totalBytes < responseBytesTarget && refusal === undefined;
+  const { operations } = request;
+  for await (const read of operations.getAtOneInstant(query.bucket ?? "", keys, query)) {
+    reads.push(checked(read, (one) => checkRead(one, 0)));
+    if (!hasRoom()) break;
+  }
+  while (reads.length < keys.length && hasRoom()) {
     const group = keys.slice(reads.length, reads.length + keysPerGroup);
-    reads.push(...(await request.operations.getMany(query.bucket ?? "", group, query, checkRead)));
+    reads.push(...(await operations.getMany(query.bucket ?? "", group, query, checkRead)));
   }
   // Reads end in any order, so a value can have arrived before those that fill the response.
   return batchResponse(body.keys, (index) => {
@@ -208,6 +214,18 @@ async function writeBatch(
     })),
   );
   return batchResponse(keys, (index) => results[index]!);
+}
+
+function checked(
+  read: PromiseSettledResult<Read>,
+  check: (read: Read) => void,
+): PromiseSettledResult<Read> {
+  try {
+    if (read.status === "fulfilled") check(read.value);
+    return read;
+  } catch (reason) {
+    return { status: "rejected", reason };
+  }
 }
 
 /** Names the list position in the error of a malformed item. */

@@ -77,7 +77,7 @@ export async function countKeys(
 ): Promise<HttpResponse> {
   const { bucket = "" } = query;
   const rowQuorum = query.strict ? "strict" : "sloppy";
-  const content = { keysOnly: true, countOnly: true };
+  const content = { keysOnly: true, countOnly: true, isAtOneInstant: true };
   const listing = { ...query, ...content, bucket, limit: undefined, rowQuorum } as const;
   let [count, isDegraded] = [0, false];
   for await (const page of operations.listPages(listing, () => message.socket.destroyed)) {

@@ -1,7 +1,11 @@
 /** Runs commands that name keys: as one transaction, or key by key with their replies combined. */
+
+import { toBinary, toBytes } from "../../model/base/binary.ts";
+import { decodeValue } from "../../model/base/collections.ts";
 import { keyBytesMax, transactionLimits } from "../../model/base/limits.ts";
 import type { Publication } from "../../model/base/pubsub-messages.ts";
 import type { Argv, TransactionReplies } from "../../model/updates/redis-update.ts";
+import { hasViews } from "../../protocol/view-entries.ts";
 import { keysOf, type RedisKeyCommand } from "../../redis/commands/command.ts";
 import {
   commandError,
@@ -13,8 +17,9 @@ import {
 } from "../../redis/errors.ts";
 import { decodePublications } from "../../redis/publish.ts";
 import { checkValueSize } from "../../redis/redis-key.ts";
-import { isEncodedError } from "../../redis/reply.ts";
+import { encodeAll, isEncodedError } from "../../redis/reply.ts";
 import { isScript } from "../../redis/run.ts";
+import { Operations } from "../requests/operations.ts";
 import { bytesOf } from "./batches.ts";
 import { errorReply } from "./failures.ts";
 import type { Fallback, RunRequest } from "./key-pipeline.ts";
@@ -103,7 +108,7 @@ export function checkKeyCall(
   }
   if (!hasSeveralKeys(call)) return call;
   if (hasFallback(call)) {
-    if (session.server.splitsMulti) return call;
+    if (session.server.splitsMulti && !mayLookUp(session, call)) return call;
     const distinct = new Set(keys);
     if (distinct.size <= transactionLimits.keys) call.locked = { bucket, keys: [...distinct] };
     return call;
@@ -159,6 +164,8 @@ async function runInSlices(
   const { command, argv, keys } = call;
   const step = (argv.length - 1) / keys.length;
   const isArray = command.combine === "array";
+  const lookedUp = mayLookUp(session, call) ? await lookUpStrings(session, call) : undefined;
+  if (lookedUp !== undefined) return lookedUp;
   let [total, items, size] = [0, "", isArray ? concurrentKeysMin : concurrentKeysMax];
   let reply = "";
   for (let from = 0; from < keys.length;) {
@@ -181,6 +188,26 @@ async function runInSlices(
   }
   if (isArray) return `*${keys.length}\r\n${items}`;
   return command.combine === "sum" ? `:${total}\r\n` : reply;
+}
+
+/** Whether the call is an `MGET` that a sole member can read at one instant, whatever its size. */
+function mayLookUp({ server: { requests } }: Session, { command, bucket }: KeyCall): boolean {
+  return command.combine === "array" && requests.isReady && hasViews(requests.node.ring(), bucket);
+}
+
+/** Returns the reply to an `MGET`, or undefined if the node has got another member. */
+async function lookUpStrings(session: Session, call: KeyCall): Promise<string | undefined> {
+  const operations = new Operations(session.server.requests, session.caller);
+  let items = "";
+  for await (const entries of operations.lookUp(call.bucket, call.keys.map(toBytes), {}, false)) {
+    const values = entries.map(({ versions: { siblings } }) => {
+      const value = siblings[0] && decodeValue(toBinary(siblings[0].value));
+      return typeof value === "string" ? value : null;
+    });
+    items += encodeAll(values, session.resp);
+    if (items.length > replyBytesMax) throw replyTooLarge();
+  }
+  return items === "" ? undefined : `*${call.keys.length}\r\n${items}`;
 }
 
 /** Returns the error of a command whose other keys may have been written. */

@@ -87,7 +87,7 @@ function withContexts(node: Signer, page: ResultOf<"page">, bucket: string): Res
     const read = { context, fastest: 0, counts, ...(counts && valuesOf(siblings)) };
     return { key, versions, number, signedContext: sealContext(node, read, key) };
   });
-  return { kind: "page", entries, next: page.next, degraded: page.degraded };
+  return { kind: "page", entries, next: page.next, degraded: page.degraded, view: page.view };
 }
 
 /** Returns the page in the form that its command asks for. */
@@ -101,8 +101,8 @@ export function toClientPage(
 }
 
 export function withCountOnly(page: ResultOf<"page">): ResultOf<"page"> {
-  const { entries, count = entries.length, next, degraded } = page;
-  return { kind: "page", entries: [], count, next, degraded };
+  const { entries, count = entries.length, next, degraded, view } = page;
+  return { kind: "page", entries: [], count, next, degraded, view };
 }
 
 /** Signs as `withContexts` does in a consistent bucket. The function does not keep the node in memory. */

@@ -16,6 +16,8 @@ export interface ListingQuery extends KeyBounds {
   readonly keysOnly: boolean;
   /** Each page has only the number of its keys, and no entries. */
   readonly countOnly?: boolean;
+  /** Makes a sole member read all pages at one instant. `listPage` always does. */
+  readonly isAtOneInstant?: boolean;
   /** Default: no limit. */
   readonly limit?: number | undefined;
   readonly cursor?: string | undefined;
@@ -54,7 +56,7 @@ export async function listPage(
   const entries: Entry[] = [];
   let last: Key | undefined;
   let [bytes, isDegraded] = [0, false];
-  for await (const page of keyOrderPages(backend, { ...listing, after })) {
+  for await (const page of keyOrderPages(backend, { ...listing, after, oneInstant: "required" })) {
     for (const entry of page.entries) bytes += payloadBytesOf(entry);
     entries.push(...page.entries);
     isDegraded ||= page.degraded === true;
@@ -97,6 +99,7 @@ function listingOf(query: ListingQuery): Listing {
     after: undefined,
     keysOnly,
     countOnly,
+    oneInstant: query.isAtOneInstant ? "required" : undefined,
     r,
     isSloppy,
     strict,

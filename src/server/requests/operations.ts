@@ -10,6 +10,7 @@ import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { getCommand, putCommand, updateCommand, type WriteAttempt } from "../../calls/commands.ts";
 import { Context } from "../../calls/context.ts";
 import { type DroppedBucket, dropBucket } from "../../calls/drop-bucket.ts";
+import { lookUpKeys } from "../../calls/lookup.ts";
 import { newOperation } from "../../calls/operation-ids.ts";
 import type { Pages } from "../../calls/pages.ts";
 import { type ResolvedValue, resolveSiblings, versionOf, writtenOf } from "../../calls/siblings.ts";
@@ -30,6 +31,7 @@ import { isExpireAtTime } from "../../model/updates/update.ts";
 import type { Entry } from "../../model/versions/versions.ts";
 import type {
   Command,
+  PageEntry,
   PutCommand,
   Reservation,
   ResultCallback,
@@ -37,6 +39,7 @@ import type {
   UpdateCommand,
 } from "../../protocol/commands.ts";
 import { atomicCommand } from "../../protocol/commands.ts";
+import { foundOfEntry, hasViews } from "../../protocol/view-entries.ts";
 import type { WatchHost } from "../../watch/watch-feed.ts";
 import { authorizeCommand, type Caller } from "../auth/authorization.ts";
 import { retryIfOverloaded, runBatches } from "./batches.ts";
@@ -44,6 +47,7 @@ import { CallerRequests } from "./caller-requests.ts";
 import { expiryOfChange, expiryOfWrite } from "./expiry.ts";
 import { fromTransactionResult, type IdempotentCall, toTransaction } from "./idempotent-writes.ts";
 import { type ListingPage, type ListingQuery, listPage, listPages } from "./key-listing.ts";
+import { lookUpEach, withOverloadRetries } from "./key-lookup.ts";
 import { databaseBuckets } from "./redis-databases.ts";
 import type { RequestService, SignedResult } from "./request-service.ts";
 import { readTokenPage, type TokenListing, type TokenPage } from "./token-listing.ts";
@@ -205,6 +209,34 @@ export class Operations {
       check?.(read, index);
       return read;
     });
+  }
+
+  /**
+   * Like `getMany`, but reads all keys at one instant, and yields their results in order. Yields none if
+   * the bucket has no views. It stops at a damaged key, so that `getMany` can read the others.
+   */
+  async *getAtOneInstant(
+    bucket: string,
+    keys: readonly Uint8Array[],
+    options: CallOptions,
+  ): AsyncGenerator<PromiseSettledResult<Read>> {
+    if (!hasViews(this.#requests.node.ring(), bucket)) return;
+    const check = (key: Uint8Array): void =>
+      this.#authorize(getCommand(checkedKey(bucket, key), options, { deadlineMs: 0 }));
+    const toRead = (entry: PageEntry): Read =>
+      this.resolveRead(bucket, { result: foundOfEntry(entry), context: entry.signedContext });
+    yield* lookUpEach(keys, check, (valid) => this.lookUp(bucket, valid, options, true), toRead);
+  }
+
+  /** See `lookUpKeys`. The timeout applies to each page. */
+  lookUp(
+    bucket: string,
+    keys: readonly Uint8Array[],
+    options: CallOptions,
+    wantsContexts: boolean,
+  ): AsyncGenerator<readonly PageEntry[]> {
+    const backend = withOverloadRetries(this.#sender.backend(() => timeoutMsOf(options)));
+    return lookUpKeys(backend, bucket, keys, { wantsContexts, r: options.r });
   }
 
   /**

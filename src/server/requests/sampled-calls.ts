@@ -39,7 +39,11 @@ export function sampleCommand(sampler: KeySampler, command: Command, result: Res
           sampler.record(update !== undefined, key.bucket, key.bytes);
       break;
     case "range":
-      if (rowPrefixOf(command.bucket, command.range) !== undefined)
+      if (command.keys !== undefined) {
+        // The caller sends the keys again that did not fit in the page.
+        for (const { key } of result.kind === "page" ? result.entries : [])
+          sampler.record(false, key.bucket, key.bytes);
+      } else if (rowPrefixOf(command.bucket, command.range) !== undefined)
         sampler.record(false, command.bucket, command.range.gte, true);
       break;
     default:

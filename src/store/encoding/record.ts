@@ -24,6 +24,7 @@
  *   token entry  2, the record's header: the record with each value replaced by its length
  */
 import { valueBytesMax } from "../../../native-free-engine/base/limits.ts";
+import { isBallot } from "../../model/versions/ballots.ts";
 import {
   asRepeated,
   noOperations,
@@ -231,6 +232,37 @@ export function decodeMetadata(bytes: Uint8Array, actors: ActorIndex): DecodedRe
   if (!holdsHeader(bytes)) return decodeRecord(bytes, actors);
   omitsValues = true;
   return decode(bytes, actors, 1, bytes.length);
+}
+
+/**
+ * Whether the key entry in `bytes[start, end)` holds one consistent value without an expiry time, and nothing
+ * else but receipts. It reads only the first fields, so a record for which it returns false may be one too.
+ */
+export function holdsLastingValue(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  actors: ActorIndex,
+): boolean {
+  const first = bytes[start + 1]!;
+  if (end - start < 3 || (first & ~headerTagMask) !== isSingleSibling) return false;
+  let at = start + 2;
+  if ((first & headerTagMask) === receiptsTag) {
+    const length = shortVarintAt(bytes, at);
+    if (length < 0) return false;
+    at += (bytes[at]! < 128 ? 1 : 2) + length;
+  }
+  const index = at + 1 < end ? shortVarintAt(bytes, at) : -1;
+  const actor = index < 0 ? undefined : actors.actorAt(index);
+  return actor !== undefined && isBallot(actor);
+}
+
+/** Returns the varint at `bytes[at]`, or -1 if it has over two bytes. */
+function shortVarintAt(bytes: Uint8Array, at: number): number {
+  const low = bytes[at]!;
+  if (low < 128) return low;
+  const high = bytes[at + 1]!;
+  return high < 128 ? (high << 7) | (low & 127) : -1;
 }
 
 function decode(bytes: Uint8Array, actors: ActorIndex, start: number, end: number): DecodedRecord {

@@ -39,12 +39,16 @@ export type IndexScan = Pick<Scan, "nextMany" | "close">;
 interface ExpiredRange extends EngineKeyRange {
   /** The latest expiry time of the range's records. */
   readonly expiredAt: Millis;
+  /** The value of `generation` after the range was added, or last extended. */
+  readonly generation: number;
 }
 
 /** At this number, the store forgets all ranges. Tombstone GC has probably emptied most of them. */
 const rangesMax = 8_192;
 
 export class ExpiredRanges {
+  /** Increases whenever ranges are added. */
+  generation = 0;
   readonly #deps: ExpiredRangesDeps;
   /** Sorted and disjoint. */
   #ranges: ExpiredRange[] = [];
@@ -67,6 +71,15 @@ export class ExpiredRanges {
     if (this.#concurrentWrites.size > 0)
       for (const written of this.#concurrentWrites) written.push(encodeIndexKey(key).slice());
     if (isIndexed && this.#ranges.length > 0) this.#exclude(encodeIndexKey(key));
+  }
+
+  /**
+   * Returns the range that has the index key, if it had expired at `time`. A snapshot passes the `generation`
+   * at which it was taken, because a later range may cover a key that still has a value in the snapshot.
+   */
+  find(indexKey: Uint8Array, time: Millis, generation: number): EngineKeyRange | undefined {
+    const range = this.#ranges[this.#indexOf(indexKey)];
+    return range && range.expiredAt <= time && range.generation <= generation ? range : undefined;
   }
 
   /** Wraps a scan of `bounds` in the key index, so that it omits the ranges that had expired at `time`. */
@@ -151,7 +164,8 @@ export class ExpiredRanges {
     // A range from a clock that was ahead would pass its expiry time on to the ranges that it touches.
     const now = clock.now();
     this.#ranges = this.#ranges.filter(({ expiredAt }) => expiredAt <= now);
-    for (const range of found) this.#insert(range);
+    const generation = ++this.generation;
+    for (const range of found) this.#insert({ ...range, generation });
     for (const indexKey of written) this.#exclude(indexKey);
   }
 
@@ -176,7 +190,7 @@ export class ExpiredRanges {
     // The index has no other key within the run, so its records need no second read.
     if (isCurrent && pairs.length === run.length && compare(pairs.at(-1)![0], last) === 0) {
       const expiredAt = Math.max(...run.map(({ versions }) => lastExpiryOf(versions)));
-      return [{ gte, lt: successorKey(last), expiredAt }];
+      return [{ gte, lt: successorKey(last), expiredAt, generation: 0 }];
     }
     for (const [indexKey, entry] of pairs) {
       const key = keyOf(bucket, indexKey.subarray(prefix.length));
@@ -184,7 +198,7 @@ export class ExpiredRanges {
       const versions = record && decodeMetadata(record);
       const lt = successorKey(indexKey);
       if (versions && hasOnlyExpiredValues(versions, time) && isCommitted(key, versions)) {
-        const range = { gte, lt, expiredAt: lastExpiryOf(versions) };
+        const range = { gte, lt, expiredAt: lastExpiryOf(versions), generation: 0 };
         if (ranges.at(-1)?.lt === gte) ranges.push(unionOf(ranges.pop()!, range));
         else ranges.push(range);
       }
@@ -243,5 +257,6 @@ function unionOf(a: ExpiredRange, b: ExpiredRange): ExpiredRange {
     gte: compare(a.gte, b.gte) < 0 ? a.gte : b.gte,
     lt: compare(a.lt, b.lt) > 0 ? a.lt : b.lt,
     expiredAt: Math.max(a.expiredAt, b.expiredAt),
+    generation: Math.max(a.generation, b.generation),
   };
 }

@@ -15,7 +15,10 @@ export function tombstoneFlagOf(
   deadKeys: number,
   otherKeys: number,
 ): { readonly isMostlyTombstones: true } | undefined {
-  const tombstones = deadKeys + tombstonesPassedBy(scan);
-  const isMost = tombstones >= tombstonesMin && tombstones > otherKeys;
+  const isMost = areMostlyTombstones(deadKeys + tombstonesPassedBy(scan), otherKeys);
   return isMost ? { isMostlyTombstones: true } : undefined;
+}
+
+export function areMostlyTombstones(tombstones: number, otherKeys: number): boolean {
+  return tombstones >= tombstonesMin && tombstones > otherKeys;
 }

@@ -171,8 +171,13 @@ export class RecordStore {
   }
 
   /** Decodes a stored record. Throws CORRUPTION if the record is malformed. */
-  decode(bytes: Uint8Array, horizons?: readonly Horizon[]): Versions {
-    return this.#versionsOf(decodeRecord(bytes, this.#deps.actors), horizons);
+  decode(
+    bytes: Uint8Array,
+    horizons?: readonly Horizon[],
+    start = 0,
+    end = bytes.length,
+  ): Versions {
+    return this.#versionsOf(decodeRecord(bytes, this.#deps.actors, start, end), horizons);
   }
 
   /** Like `decode`, but also accepts a header, whose values are all zeros. */

@@ -15,6 +15,7 @@ import { holdsValue, isField, type Sibling } from "../../model/versions/sibling.
 import { withoutTtlRecords } from "../../model/versions/ttl-records.ts";
 import { type Versions, withSiblings } from "../../model/versions/versions.ts";
 import { valueBytesOf } from "../encoding/record.ts";
+import { ExpiryTimes } from "./expiry-times.ts";
 
 /** A count can be negative while a delete is ahead of the startup scan. */
 interface KeyCounts {
@@ -60,6 +61,8 @@ export type SavedBucketCounts = readonly (readonly [
 ])[];
 
 export class BucketCounts {
+  /** The consistent values among the `uncertain` records whose only uncertainty is their expiry time. */
+  readonly expiries = new ExpiryTimes();
   readonly #byPartition: Map<string, KeyCounts>[] = [];
   /**
    * The partitions that the startup scan has yet to count. Their counts can be zero although the
@@ -81,6 +84,8 @@ export class BucketCounts {
     const recordAfter = storedAfter && countedPartOf(storedAfter);
     const kindBefore = kindOf(recordBefore);
     const kindAfter = kindOf(recordAfter);
+    if (kindBefore === "uncertain") this.#adjustExpiries(key, recordBefore!, -1);
+    if (kindAfter === "uncertain") this.#adjustExpiries(key, recordAfter!, 1);
     const before = recordBefore && withoutLock(recordBefore);
     const after = recordAfter && withoutLock(recordAfter);
     const hadValue = before?.siblings.some(holdsValue);
@@ -112,6 +117,12 @@ export class BucketCounts {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;
     }
+  }
+
+  #adjustExpiries(key: Key, record: Versions, delta: 1 | -1): void {
+    const value = record.siblings.length === 1 ? storedValueOf(record) : undefined;
+    if (value !== undefined && value.expiresAt > 0)
+      this.expiries.adjust(key.bucket, value.expiresAt, delta, this.#unscanned.size === 0);
   }
 
   /** Call before the first write to a partition whose records are yet to be counted. */
@@ -151,15 +162,36 @@ export class BucketCounts {
    * the records can tell. Call only after the startup scan has read every record.
    */
   exactCountOf(bucket: string, isConsistent: boolean): number | undefined {
+    return this.#permanentCountOf(bucket, isConsistent, 0);
+  }
+
+  /**
+   * Like `exactCountOf`, for a consistent bucket that may have TTLs. `now` must not be before an expiry
+   * horizon or the cutoff of a GC watermark.
+   */
+  exactCountAt(bucket: string, now: Millis): number | undefined {
+    const permanent = this.#permanentCountOf(bucket, true, this.expiries.totalOf(bucket));
+    if (permanent === undefined) return undefined;
+    const unexpired = this.expiries.countAfter(bucket, now);
+    return unexpired === undefined ? undefined : permanent + unexpired;
+  }
+
+  /** Returns undefined unless the bucket has exactly `uncertainCount` uncertain records. */
+  #permanentCountOf(
+    bucket: string,
+    isConsistent: boolean,
+    uncertainCount: number,
+  ): number | undefined {
     if (this.hasOverflowed) return undefined;
-    let count = 0;
+    let [permanent, uncertain] = [0, 0];
     for (const buckets of this.#byPartition) {
       const counts = buckets?.get(bucket);
       if (counts === undefined) continue;
-      if (counts.uncertain > 0 || (isConsistent && counts.ordinary > 0)) return undefined;
-      count += counts.permanent;
+      if (isConsistent && counts.ordinary > 0) return undefined;
+      permanent += counts.permanent;
+      uncertain += counts.uncertain;
     }
-    return count;
+    return uncertain === uncertainCount ? permanent : undefined;
   }
 
   /** Returns the named buckets that may have an unexpired value in one of the partitions. */

@@ -112,6 +112,13 @@ export class ExpiryHorizons {
     this.#period = newPeriod(clock.now(), clock.elapsed());
   }
 
+  /** No value with a later expiry time is sealed. */
+  get sealedUntil(): Millis {
+    let until = 0;
+    for (const { appliedUntil } of this.#horizons) until = Math.max(until, appliedUntil);
+    return until;
+  }
+
   /** Returns the horizons as they are now, for a snapshot. */
   copy(): readonly Horizon[] {
     return this.#horizons.map((one) => ({ ...one }));

@@ -13,6 +13,7 @@ import { prunerDefaults } from "../../model/versions/vector-pruner.ts";
 import { isDeleted, type Versions } from "../../model/versions/versions.ts";
 import { BucketCounts, type SavedBucketCounts } from "./bucket-counts.ts";
 import { BucketDigests } from "./bucket-digests.ts";
+import type { SavedExpiryTimes } from "./expiry-times.ts";
 import { NewestWrites } from "./newest-writes.ts";
 
 class PartitionGcStats {
@@ -44,6 +45,7 @@ export interface SavedGcStatistics {
   /** The bitmap of all partitions, in base64. */
   readonly markedLeaves: string;
   readonly buckets: SavedBucketCounts;
+  readonly expiries: SavedExpiryTimes;
   readonly bucketDigests: readonly number[];
 }
 
@@ -157,12 +159,13 @@ export class GcStatistics {
       })),
       markedLeaves: Buffer.from(this.#markedLeaves).toString("base64"),
       buckets: this.buckets.save(),
+      expiries: this.buckets.expiries.save(),
       bucketDigests: this.bucketDigests.save(),
     };
   }
 
   load(
-    { byPartition, markedLeaves, buckets, bucketDigests }: SavedGcStatistics,
+    { byPartition, markedLeaves, buckets, expiries, bucketDigests }: SavedGcStatistics,
     now: Millis,
   ): void {
     byPartition.forEach(({ newestCounters, ...counts }, partition) => {
@@ -172,6 +175,7 @@ export class GcStatistics {
     });
     this.#markedLeaves.set(Buffer.from(markedLeaves, "base64"));
     this.buckets.load(buckets);
+    this.buckets.expiries.load(expiries);
     this.bucketDigests.load(bucketDigests);
   }
 

@@ -40,6 +40,8 @@ export class GcWatermarks {
   readonly #states = new Map<Partition, WatermarkState>();
   /** Partitions whose expiry cutoff was ahead of the clock when it was last needed. */
   readonly #suspendedCutoffs = new Set<Partition>();
+  /** Undefined after a change of a watermark, until it is next read. */
+  #latestCutoff: Millis | undefined;
 
   /** Loads all watermarks. If one is corrupt, it is skipped and the node rebuilds the partition. */
   static async load(engine: Engine, actors: ActorTable, partitions: number): Promise<GcWatermarks> {
@@ -59,6 +61,14 @@ export class GcWatermarks {
 
   get(partition: Partition): GcWatermark {
     return this.#stateOf(partition).watermark;
+  }
+
+  /** The latest expiry cutoff of any partition. */
+  get latestCutoff(): Millis {
+    this.#latestCutoff ??= this.#states
+      .values()
+      .reduce((latest, { watermark }) => Math.max(latest, watermark.expiredBefore), 0);
+    return this.#latestCutoff;
   }
 
   /**
@@ -111,11 +121,13 @@ export class GcWatermarks {
 
   async remove(partition: Partition): Promise<void> {
     if (!this.#states.delete(partition)) return;
+    this.#latestCutoff = undefined;
     await this.#engine.delete(watermarkKey(partition));
   }
 
   async #save(partition: Partition, state: WatermarkState): Promise<void> {
     this.#states.set(partition, state);
+    this.#latestCutoff = undefined;
     const actors = this.#actors;
     const value = encodeState(state, actors);
     const unsavedActors = actors.takeUnsavedIndices();

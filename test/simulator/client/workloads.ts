@@ -15,6 +15,7 @@ import { counterType, mapType } from "../reference/calls.ts";
 import { ModelWorkload } from "../reference/workload.ts";
 import { CallBurst } from "./call-bursts.ts";
 import { Logs } from "./logs.ts";
+import { MovedKeys } from "./moved-keys.ts";
 import { Register, unlessFailed } from "./register.ts";
 import { AbortedWrites, CrossedPatches, LongRuns, OwnerSets } from "./retry-workloads.ts";
 import { Snapshots } from "./snapshots.ts";
@@ -46,6 +47,7 @@ export const workloads: Record<string, (deps: WorkloadDeps) => Workload> = {
   snapshot: (deps) => new Snapshots(deps),
   log: (deps) => new Logs(deps),
   "watched-new-keys": (deps) => new WatchedNewKeys(deps),
+  "moved-keys": (deps) => new MovedKeys(deps),
 };
 
 /** In an `lww` bucket, the last acknowledged write wins, provided that the nodes' clocks agree. */

@@ -252,6 +252,7 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     onDamage,
     onFatal,
     sleep: (ms: number) => engineClock.sleep(ms),
+    idleSleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
     changeLogBytes: deps.changeLogBytes,
     // Odd nodes treat every record as large, and keep its metadata on disk. Even nodes rewrite

@@ -8,6 +8,7 @@ import { parseCursor, parseScanOptions } from "../../../redis/commands/members.t
 import { replyBytesMax, replyTooLarge } from "../../../redis/errors.ts";
 import { globMatcher, literalPrefixOf } from "../../../redis/glob.ts";
 import { encodeAll, ok, type Reply } from "../../../redis/reply.ts";
+import type { ListingQuery } from "../../requests/key-listing.ts";
 import { Operations } from "../../requests/operations.ts";
 import { databaseBuckets } from "../../requests/redis-databases.ts";
 import type { Session } from "../session.ts";
@@ -48,9 +49,12 @@ function prefixOf(pattern: string): Uint8Array {
 }
 
 /** Yields the bucket's keys in key order, one page at a time. */
-function pagesOf(session: Session, bucket: string, pattern = "*", countOnly = false) {
-  const listing = { bucket, prefix: prefixOf(pattern), keysOnly: true, countOnly };
-  return operationsOf(session).listPages(listing);
+function pagesOf(
+  session: Session,
+  bucket: string,
+  query: Pick<ListingQuery, "prefix" | "countOnly" | "isAtOneInstant"> = {},
+) {
+  return operationsOf(session).listPages({ ...query, bucket, keysOnly: true });
 }
 
 function matchingKeys(entries: readonly Entry[], pattern: string): string[] {
@@ -59,7 +63,8 @@ function matchingKeys(entries: readonly Entry[], pattern: string): string[] {
 
 async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> {
   let [length, text] = [0, ""];
-  for await (const { entries } of pagesOf(session, session.bucket, pattern)) {
+  const query = { prefix: prefixOf(pattern), isAtOneInstant: true };
+  for await (const { entries } of pagesOf(session, session.bucket, query)) {
     const keys = matchingKeys(entries, pattern);
     length += keys.length;
     text += encodeAll(keys, session.resp);
@@ -70,7 +75,8 @@ async function listKeys(session: Session, [pattern = ""]: Argv): Promise<Reply> 
 
 async function countKeys(session: Session): Promise<Reply> {
   let count = 0;
-  for await (const page of pagesOf(session, session.bucket, "*", true)) count += page.count!;
+  const query = { countOnly: true, isAtOneInstant: true };
+  for await (const page of pagesOf(session, session.bucket, query)) count += page.count!;
   return count;
 }
 
