@@ -34,8 +34,8 @@ import type { Command, CommandOf, KeyCommand, RangeQuery, Result } from "../prot
 import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "../protocol/messages.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { DiskSpace } from "./base/disk-space.ts";
+import type { ExecutorEffect, ExecutorTask } from "./base/execution.ts";
 import type { KeyCounts } from "./base/key-counts.ts";
-import type { ExecutorEffect, ExecutorTask } from "./consistent/executions.ts";
 
 /** An input to a node. `now` is monotonic; `NodeContext.wallTime` converts it to wall-clock time. */
 export type Event = { readonly now: Millis } & EventBody;

@@ -38,12 +38,12 @@ import { buildLocalStatus, type LocalStatus } from "./admin/status.ts";
 import { Exchanges } from "./anti-entropy/exchange.ts";
 import { BackgroundBudget } from "./base/background-budget.ts";
 import { unknownCaller } from "./base/caller-counts.ts";
+import type { ExecutorView } from "./base/execution.ts";
 import { AddressUpdater } from "./consensus/address-updater.ts";
 import { Epochs } from "./consensus/epochs.ts";
 import { votersOf } from "./consensus/proposer.ts";
 import { ConsistentKeys } from "./consistent/consistent.ts";
 import { DiscardReporter } from "./consistent/discard-reporter.ts";
-import type { ExecutorView } from "./consistent/executions.ts";
 import { Coordinator } from "./coordinator/coordinator.ts";
 import type {
   DrainRole,

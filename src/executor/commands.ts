@@ -7,7 +7,7 @@
  * the search of a log's last entry, and after a batch has reached its limit on work.
  */
 
-import type { Execution, ExecutorTask, KeyExecution } from "../core/consistent/executions.ts";
+import type { Execution, ExecutorTask, KeyExecution } from "../core/base/execution.ts";
 import { Receipts } from "../core/consistent/receipts.ts";
 import {
   applyBatch,
@@ -16,7 +16,7 @@ import {
   evaluatorInputOf,
 } from "../core/consistent/register.ts";
 import { groupRefusal, isCompleteStep } from "../core/consistent/write-groups.ts";
-import type { LateCheck } from "../core/requests/late-writes.ts";
+import { LateCheck } from "../core/requests/late-writes.ts";
 import { EntrySearches } from "../core/transactions/entry-searches.ts";
 import { type Evaluation, evaluateOperations } from "../core/transactions/group-evaluation.ts";
 import { Transaction } from "../core/transactions/transaction.ts";
@@ -68,7 +68,7 @@ interface TaskOutcome {
 
 /** A read that depends on a failed write runs again, at most this many times. */
 const rerunsMax = 3;
-/** The backlog yields the event loop after this time. */
+/** Commands yield the event loop after this time. */
 const sliceMs = 5;
 
 class Job {
@@ -110,7 +110,7 @@ class Job {
 export class Commands {
   readonly #deps: CommandsDeps;
   readonly #holds = new Holds<Job>();
-  /** The jobs whose keys have become free, oldest first. */
+  /** The jobs that hold their keys, and wait only for their turn. Oldest first. */
   readonly #backlog = new Set<Job>();
   #isRunningBacklog = false;
   readonly #searches: EntrySearches;
@@ -140,8 +140,17 @@ export class Commands {
   }
 
   /** Reports each task once, possibly synchronously, unless it has been answered before it runs. */
-  submit(execution: Execution, report: Report): void {
-    this.#start(new Job(this.#deps.clock.now(), execution, report));
+  submit(executions: readonly Execution[], report: Report): void {
+    const { clock } = this.#deps;
+    const startedAt = clock.now();
+    let now = startedAt;
+    for (const execution of executions) {
+      const job = new Job(now, execution, report);
+      if (this.#isRunningBacklog || now >= startedAt + sliceMs) this.#defer(job);
+      else this.#start(job);
+      now = clock.now();
+    }
+    if (this.#backlog.size > 0 && !this.#isRunningBacklog) void this.#runBacklog(startedAt);
   }
 
   tick(now: Millis): void {
@@ -149,13 +158,17 @@ export class Commands {
   }
 
   #start(job: Job): void {
-    if (this.#holds.mayRun(job)) {
-      this.#run(job);
-      return;
-    }
+    if (this.#holds.mayRun(job)) this.#run(job);
+    else this.#defer(job);
+  }
+
+  #defer(job: Job): void {
     this.#holds.add(job);
-    job.execution.waitsFor = "lock";
-    for (const task of job.tasks) task.hasMetLock = true;
+    if (this.#holds.mayRun(job)) this.#backlog.add(job);
+    else {
+      job.execution.waitsFor = "lock";
+      for (const task of job.tasks) task.hasMetLock = true;
+    }
   }
 
   #run(job: Job): void {
@@ -216,7 +229,7 @@ export class Commands {
 
   /** Returns the outcomes of the job's first tasks. */
   #apply(job: Job, access: KeyAccess): readonly TaskOutcome[] {
-    const lateCheck = job.execution.lateCheckAt(access.now);
+    const lateCheck = new LateCheck(job.execution.clocks, access.now);
     if (job.transaction !== undefined)
       return [this.#applyTransaction(job, job.transaction, access, lateCheck)];
     const { now, wallTime, term, leader, receiptLimits, bucketEpoch, bucketTtlMs } = access;
@@ -371,20 +384,22 @@ export class Commands {
   }
 
   #release(job: Job): void {
-    for (const next of this.#holds.remove(job)) this.#backlog.add(next);
-    if (this.#backlog.size > 0 && !this.#isRunningBacklog) void this.#runBacklog();
+    const next = this.#holds.remove(job);
+    for (const one of next) this.#backlog.add(one);
+    if (next.length > 0 && !this.#isRunningBacklog) void this.#runBacklog(this.#deps.clock.now());
   }
 
-  async #runBacklog(): Promise<void> {
+  async #runBacklog(sliceStartedAt: Millis): Promise<void> {
     const { clock } = this.#deps;
     this.#isRunningBacklog = true;
-    let yieldsAt = clock.now() + sliceMs;
+    let yieldsAt = sliceStartedAt + sliceMs;
     for (const job of this.#backlog) {
+      if (clock.now() >= yieldsAt) {
+        await this.#deps.yieldTurn();
+        yieldsAt = clock.now() + sliceMs;
+      }
       this.#backlog.delete(job);
       this.#run(job);
-      if (clock.now() < yieldsAt) continue;
-      await this.#deps.yieldTurn();
-      yieldsAt = clock.now() + sliceMs;
     }
     this.#isRunningBacklog = false;
   }

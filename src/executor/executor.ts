@@ -15,7 +15,7 @@
  */
 
 import { isEngineError } from "../../native-free-engine/errors.ts";
-import type { Execution, ExecutorView } from "../core/consistent/executions.ts";
+import type { Execution, ExecutorView } from "../core/base/execution.ts";
 import { highestPromiseIn, promisesRecordName } from "../core/consistent/promises.ts";
 import type { ReceiptLimits } from "../core/consistent/receipts.ts";
 import { keyStateOf, writtenValueOf } from "../core/consistent/register.ts";
@@ -196,8 +196,8 @@ export class Executor implements LocalCalls, ExecutorView {
   }
 
   /** See `Commands.submit`. */
-  submit(execution: Execution, report: Report): void {
-    this.#commands.submit(execution, report);
+  submit(executions: readonly Execution[], report: Report): void {
+    this.#commands.submit(executions, report);
   }
 
   tick(now: Millis): void {

@@ -4,7 +4,7 @@
  * driver, because it may have left the core's state half-changed.
  */
 
-import type { ExecutorTask } from "../core/consistent/executions.ts";
+import type { ExecutorTask } from "../core/base/execution.ts";
 import type {
   BatchedRequest,
   DrainRole,
@@ -248,7 +248,7 @@ export class Driver {
           void this.#evaluate(effect.ticket, effect.job);
           break;
         case "execute":
-          for (const one of effect.executions) this.#deps.executor.submit(one, this.#onExecuted);
+          this.#deps.executor.submit(effect.executions, this.#onExecuted);
           this.#timeCommit();
           break;
         case "end-executor":

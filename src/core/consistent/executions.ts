@@ -7,59 +7,22 @@
 import type { Millis } from "../../model/base/ids.ts";
 import type { Key } from "../../model/base/key.ts";
 import { KeyTable } from "../../model/base/key-table.ts";
-import type { WaitCause } from "../../model/base/wait-causes.ts";
 import { isSoleMember, type RingState } from "../../model/ring/ring-state.ts";
 import { writeGroupOf, writeGroupSizeOf } from "../../model/updates/redis-update.ts";
-import type { Ballot } from "../../model/versions/ballots.ts";
-import type { Versions } from "../../model/versions/versions.ts";
 import type { AtomicCommand, OwnerCommand, Result } from "../../protocol/commands.ts";
+import type {
+  Execution,
+  ExecutionOf,
+  ExecutorEffect,
+  ExecutorTask,
+  ExecutorView,
+  KeyExecution,
+} from "../base/execution.ts";
 import type { NodeContext } from "../node-context.ts";
-import type { KeyTask } from "../requests/key-queues.ts";
-import { LateCheck } from "../requests/late-writes.ts";
 import type { WaitSample } from "../requests/waits.ts";
 import { batchUpdateOf } from "./register.ts";
 import { bucketDropped, noticeResult } from "./results.ts";
 import { groupRefusal, startWithinMs } from "./write-groups.ts";
-
-/** What the core reads of the executor. */
-export interface ExecutorView {
-  /** The ballot of its writes. Every leader must use a higher one. */
-  readonly ballot: Ballot;
-  readonly localCallCount: number;
-  /** The expiries that reads have reported, and that a full disk has not stored yet. */
-  readonly dueExpiries: {
-    has(key: Key): boolean;
-    apply(key: Key, stored: Versions): Versions;
-  };
-  /** False only if the engine's record of the key is durable. */
-  mayBeUnsynced(key: Key): boolean;
-}
-
-/** A pending command. The executor sets `mayBeApplied` and `hasMetLock`, and skips it once it `isAnswered`. */
-export interface ExecutorTask<C = OwnerCommand | AtomicCommand>
-  extends Pick<KeyTask, "deadlineAt" | "isAnswered" | "mayBeApplied" | "hasMetLock"> {
-  readonly command: C;
-  refuseIfOutOfTime?(now: Millis): void;
-  finish(now: Millis, result: Result): void;
-}
-
-interface ExecutionOf<Kind, C> {
-  readonly kind: Kind;
-  readonly tasks: ExecutorTask<C>[];
-  /** The executor keeps this up to date, for the log of slow requests. */
-  waitsFor: WaitCause;
-  lateCheckAt(now: Millis): LateCheck;
-}
-
-/** A batch has one key and one evaluator. A group is a Redis pipeline's writes of distinct keys. */
-export type KeyExecution = ExecutionOf<"batch" | "group", OwnerCommand>;
-/** Tasks that the executor runs together. */
-export type Execution = KeyExecution | ExecutionOf<"transaction", AtomicCommand>;
-
-export type ExecutorEffect =
-  /** An `executed` event follows for each task that is not answered first. */
-  | { readonly kind: "execute"; readonly executions: readonly Execution[] }
-  | { readonly kind: "end-executor" };
 
 export interface ExecutionsDeps extends NodeContext {
   readonly executor: ExecutorView | undefined;
@@ -84,7 +47,6 @@ export class Executions {
   #openBatches = new KeyTable<KeyExecution>();
   /** The write groups of which some members have not arrived, by ID. */
   readonly #groups = new Map<number, { readonly group: KeyExecution; readonly since: Millis }>();
-  readonly #lateCheckAt = (now: Millis): LateCheck => new LateCheck(this.#deps, now);
 
   constructor(deps: ExecutionsDeps) {
     this.#deps = deps;
@@ -189,7 +151,7 @@ export class Executions {
   }
 
   #newExecution<Kind, C>(kind: Kind, tasks: ExecutorTask<C>[]): ExecutionOf<Kind, C> {
-    return { kind, tasks, waitsFor: "queue", lateCheckAt: this.#lateCheckAt };
+    return { kind, tasks, waitsFor: "queue", clocks: this.#deps };
   }
 
   /** No later task joins a batch that precedes the execution. */

@@ -23,7 +23,7 @@ import type {
   ResultCallback,
 } from "../../protocol/commands.ts";
 import type { ReplicaMessage } from "../../protocol/messages.ts";
-import type { ExecutorView } from "../consistent/executions.ts";
+import type { ExecutorView } from "../base/execution.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
 import type { OwnerProbes } from "../peers/owner-probes.ts";
 import type { PeerClocks } from "../peers/peer-clocks.ts";

@@ -1,17 +1,22 @@
-/** Runs transactions in the executor (consistent/executions.ts), and times them out. */
+/** Admits transactions to the executor (consistent/executions.ts), and times them out. */
 
-import { failed } from "../../model/base/failure.ts";
+import { failed, overloaded } from "../../model/base/failure.ts";
 import type { Millis } from "../../model/base/ids.ts";
 import type { Key } from "../../model/base/key.ts";
+import { requestsMax } from "../../model/base/limits.ts";
+import { retryMs } from "../../model/base/timeouts.ts";
+import { valueBytesIn } from "../../model/updates/atomic.ts";
 import {
   type AtomicCommand,
   isReadOnly,
   type Result,
   type ResultCallback,
 } from "../../protocol/commands.ts";
-import type { Executions, ExecutorTask } from "../consistent/executions.ts";
+import type { ExecutorTask } from "../base/execution.ts";
+import type { Executions } from "../consistent/executions.ts";
 import type { NodeContext } from "../node-context.ts";
 import type { Reservations } from "../owner/reservations.ts";
+import { exceedsWaitingBytes } from "./running-limit.ts";
 import { uncertainCommit } from "./step-failures.ts";
 import { keysHeldFailure } from "./transaction.ts";
 
@@ -28,6 +33,7 @@ interface PendingTransaction extends ExecutorTask<AtomicCommand> {
 export class ExecutedTransactions {
   readonly #deps: ExecutedTransactionsDeps;
   readonly #pending = new Set<PendingTransaction>();
+  #pendingBytes = 0;
 
   constructor(deps: ExecutedTransactionsDeps) {
     this.#deps = deps;
@@ -39,9 +45,17 @@ export class ExecutedTransactions {
 
   /** Calls `answer`, or `fallBack` if the executor ends before it has run the transaction. */
   request(now: Millis, command: AtomicCommand, answer: ResultCallback, fallBack: () => void): void {
+    const valueBytes = valueBytesIn(command.operations);
+    const { size } = this.#pending;
+    if (size >= 2 * requestsMax || exceedsWaitingBytes(this.#pendingBytes, valueBytes)) {
+      answer(overloaded(`${size} transactions are waiting for the disk; retry later`, retryMs));
+      return;
+    }
     const end = (): boolean => {
+      if (!this.#pending.delete(task)) return false;
       task.isAnswered = true;
-      return this.#pending.delete(task);
+      this.#pendingBytes -= valueBytes;
+      return true;
     };
     const task: PendingTransaction = {
       command,
@@ -53,6 +67,7 @@ export class ExecutedTransactions {
       fallBack: () => end() && fallBack(),
     };
     this.#pending.add(task);
+    this.#pendingBytes += valueBytes;
     const { reservations } = this.#deps;
     const reserved = command.operations.filter(({ key }) => reservations.has(key));
     this.#submitAfter(task, isReadOnly(command) ? [] : reserved.map(({ key }) => key));

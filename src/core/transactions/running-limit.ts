@@ -10,6 +10,12 @@ import type { Transaction } from "./transaction.ts";
 const costMax = 1_024;
 /** Values of this size cost as much as a key. */
 const bytesPerKey = 4 << 10;
+const waitingBytesMax = 128 << 20;
+
+/** Beyond `waitingBytesMax` of values in waiting transactions, only those with small values may wait. */
+export function exceedsWaitingBytes(waitingBytes: number, valueBytes: number): boolean {
+  return waitingBytes >= waitingBytesMax && valueBytes > bytesPerKey;
+}
 
 export function hasLargeValues({ keyCount, valueBytes }: Transaction): boolean {
   return valueBytes > keyCount * bytesPerKey;

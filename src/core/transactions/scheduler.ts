@@ -26,7 +26,7 @@ import type { WaitSample } from "../requests/waits.ts";
 import { Backlog } from "./backlog.ts";
 import { Group, type GroupDeps, type GroupScheduler } from "./group.ts";
 import { LimitShare } from "./limit-share.ts";
-import { costOf, hasLargeValues, RunningLimit } from "./running-limit.ts";
+import { costOf, exceedsWaitingBytes, hasLargeValues, RunningLimit } from "./running-limit.ts";
 import { byArrival, keysHeldFailure, type Transaction } from "./transaction.ts";
 
 interface Running {
@@ -42,9 +42,6 @@ interface Running {
 const passedMax = 64;
 /** Beyond `requestsMax`, a transaction may still join backlogs of this size, as those of other keys. */
 const shortBacklogMax = 64;
-/** Beyond this size of waiting values, only transactions with small values may wait. */
-const waitingBytesMax = 128 << 20;
-const smallValueBytesMax = 4 << 10;
 
 export class Scheduler implements GroupScheduler {
   readonly #deps: GroupDeps;
@@ -206,7 +203,7 @@ export class Scheduler implements GroupScheduler {
       longest = Math.max(longest, backlog?.size ?? 0);
     }
     const isFull =
-      (this.#waitingBytes >= waitingBytesMax && transaction.valueBytes > smallValueBytesMax) ||
+      exceedsWaitingBytes(this.#waitingBytes, transaction.valueBytes) ||
       this.#waiting.size >= (longest > shortBacklogMax ? 1 : 2) * requestsMax;
     const isTooLong = !isLight && ready.isTooLongFor(now, transaction);
     return isFull || isTooLong ? this.#overloadedError() : undefined;

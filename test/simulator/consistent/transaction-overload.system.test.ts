@@ -17,6 +17,7 @@ import {
   send,
 } from "./transaction-load.ts";
 import { stepNameOf } from "./transaction-scenario.ts";
+import { disableExecutor } from "./without-executor.ts";
 
 const eightKeys = [..."abcdefgh"];
 const random = randomFrom(1);
@@ -161,40 +162,53 @@ test("a full queue of one key delays no transaction on other keys", async () => 
 
 const oneNode = { nodes: 1, n: 1, r: 1, w: 1 };
 
-test("a client's transactions on a hot key do not delay its other keys", async () => {
-  const cluster = await start(40, oneNode);
-  const network = new ClientNetwork(cluster, 1);
-  await network.run(async () => {
-    const bucket = (await network.connect({}, [1])).bucket("locks");
-    const increment = (keys: string[]) =>
-      bucket.atomic(keys.map((key) => ({ type: "increment", key })));
-    const burst = (count: number) =>
-      Promise.allSettled(Array.from({ length: count }, (_, i) => increment(["hot", `new-${i}`])));
-    const overload = burst(3_000);
-    for (let round = 0; round < 4; round++) {
-      const start = cluster.timeline.now;
-      await cluster.settle(increment(["x", "y"]));
-      expect(cluster.timeline.now - start).toBeLessThan(400);
-      await cluster.run(1_000);
-    }
-    for (const one of await cluster.settle(overload))
-      if (one.status === "rejected") expect(one.reason.applied).toBe("no");
-    for (const { status } of await cluster.settle(burst(500))) expect(status).toBe("fulfilled");
-  });
-});
+const paths = ["the executor", "leaders"];
 
-test("waiting transactions hold at most 128 MiB of large values", async () => {
-  const cluster = await start(8, oneNode);
-  const set = operation("hot", { type: "set", value: Buffer.alloc(1 << 20) });
-  const large = Array.from({ length: 140 }, () => send(cluster, 1, atomic([set])));
-  const small = send(cluster, 1, atomic([operation("hot", { type: "delete" })]));
-  const all = await cluster.settle(Promise.all([...large, small]));
-  const refused = all.filter(({ outcome }) => outcome !== "ok");
-  expect(refused.map(({ outcome }) => outcome)).toEqual(Array(11).fill("OVERLOADED applied=no"));
-  expect(
-    distinctOutcomes(await runCallers(cluster, { callers: 3, count: 3 }, () => atomic([set]))),
-  ).toEqual(["ok"]);
-});
+test.each(paths)(
+  "with %s, a client's transactions on a hot key do not delay its other keys",
+  async (path) => {
+    if (path === "leaders") disableExecutor();
+    const cluster = await start(40, oneNode);
+    const network = new ClientNetwork(cluster, 1);
+    await network.run(async () => {
+      const bucket = (await network.connect({}, [1])).bucket("locks");
+      const increment = (keys: string[]) =>
+        bucket.atomic(keys.map((key) => ({ type: "increment", key })));
+      const burst = (count: number) =>
+        Promise.allSettled(Array.from({ length: count }, (_, i) => increment(["hot", `new-${i}`])));
+      const overload = burst(3_000);
+      for (let round = 0; round < 4; round++) {
+        const start = cluster.timeline.now;
+        await cluster.settle(increment(["x", "y"]));
+        expect(cluster.timeline.now - start).toBeLessThan(400);
+        await cluster.run(1_000);
+      }
+      for (const one of await cluster.settle(overload))
+        if (one.status === "rejected") expect(one.reason.applied).toBe("no");
+      for (const { status } of await cluster.settle(burst(500))) expect(status).toBe("fulfilled");
+    });
+  },
+);
+
+test.each(paths)(
+  "with %s, waiting transactions hold at most 128 MiB of large values",
+  async (path) => {
+    if (path === "leaders") disableExecutor();
+    const cluster = await start(8, oneNode);
+    const set = operation("hot", { type: "set", value: Buffer.alloc(1 << 20) });
+    const large = Array.from({ length: 140 }, () => send(cluster, 1, atomic([set])));
+    const small = send(cluster, 1, atomic([operation("hot", { type: "delete" })]));
+    const all = await cluster.settle(Promise.all([...large, small]));
+    const refused = all.filter(({ outcome }) => outcome !== "ok");
+    // With leaders, the running transaction does not count as waiting.
+    expect(refused.map(({ outcome }) => outcome)).toEqual(
+      Array(path === "leaders" ? 11 : 12).fill("OVERLOADED applied=no"),
+    );
+    expect(
+      distinctOutcomes(await runCallers(cluster, { callers: 3, count: 3 }, () => atomic([set]))),
+    ).toEqual(["ok"]);
+  },
+);
 
 test("a node runs 4 MiB of large values at a time, and small transactions pass them", async () => {
   const cluster = await start(0, { groupsFirstOwners: true });

@@ -1,6 +1,6 @@
 /** The CPU time of each kind of work, in units of storing one key. The ratios are estimates. */
 
-import type { Execution } from "../../../src/core/consistent/executions.ts";
+import type { Execution } from "../../../src/core/base/execution.ts";
 import type { Event, StoreWork } from "../../../src/core/events.ts";
 import { protocolVersionMax } from "../../../src/model/base/protocol-version.ts";
 import { decodeFrame } from "../../../src/protocol/codec/codec.ts";

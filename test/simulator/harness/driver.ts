@@ -119,9 +119,10 @@ export class SimDriver {
         deliverOutcomes: () => store.deliverOutcomes(),
       },
       executor: {
-        submit: (execution, report) => {
-          if (eventLoop.hasCosts) eventLoop.charge(costOfExecution(execution));
-          executor.submit(execution, (task, result) => callBack(() => report(task, result)));
+        submit: (executions, report) => {
+          if (eventLoop.hasCosts)
+            for (const one of executions) eventLoop.charge(costOfExecution(one));
+          executor.submit(executions, (task, result) => callBack(() => report(task, result)));
         },
         setRing: (ring) => executor.setRing(ring),
         end: () => executor.end(),
