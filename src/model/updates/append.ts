@@ -148,7 +148,7 @@ export function checkLogName({ length }: Uint8Array): Failed | undefined {
  * The keys of the entries would then be unknown before the evaluation.
  */
 export function findHeadWrite(operations: readonly Operation[]): number | undefined {
-  if (!operations.some(isAppend)) return undefined;
+  if (operations.length < 2 || !operations.some(isAppend)) return undefined;
   const isLog = new Map<string, boolean>();
   for (const [index, operation] of operations.entries()) {
     if (operation.update === undefined) continue;
