@@ -61,6 +61,9 @@ type Answers = ReadonlyMap<NodeId, ValueAnswer>;
 const tuning = {
   /** Bounds the wait for a lost message, a slow member, and a sick member without a verdict. */
   surveyMs: 1_500,
+  /** How long a check is repeated while a node hands over values of the bucket. Less than `takeoverMs`. */
+  handoverWaitMs: 3_000,
+  recheckIntervalMs: 250,
   /** The first voter takes over a bucket that has been pending for this long. */
   takeoverMs: 5_000,
   takeoverMsPerVoter: 500,
@@ -73,6 +76,8 @@ export class BucketCreations {
   readonly #creations = new Map<string, Creation>();
   /** When to take over each pending bucket, by the epoch in which it became pending. */
   #takeoverAt = new Map<number, Millis>();
+  /** Checks that wait for a handover. */
+  readonly #rechecks = new Set<{ readonly at: Millis; readonly run: () => void }>();
 
   constructor(deps: BucketCreationDeps) {
     this.#deps = deps;
@@ -96,6 +101,8 @@ export class BucketCreations {
 
   tick(now: Millis): void {
     for (const creation of this.#creations.values()) this.#expireWaiters(creation);
+    for (const recheck of [...this.#rechecks])
+      if (now >= recheck.at && this.#rechecks.delete(recheck)) recheck.run();
     const { state, self } = this.#deps.ring();
     const rank = votersOf(state).indexOf(self);
     const buckets = consistentBucketsOf(state);
@@ -152,7 +159,7 @@ export class BucketCreations {
   /** Ends the creation that began in `epoch`. Reports no failure if another node completed it. */
   #finish(name: string, epoch: number, done: CheckCallback): void {
     const { propose, waitForEpoch } = this.#deps;
-    this.#check(name, epoch, (refusal) => {
+    this.#check(name, epoch, this.#deps.now() + tuning.handoverWaitMs, (refusal) => {
       const change = (state: RingState): RingState =>
         endCreation(state, { name, epoch, isEmpty: refusal === undefined });
       const onEnded: RingCallback = (state) => {
@@ -165,8 +172,11 @@ export class BucketCreations {
     });
   }
 
-  /** Checks hints and former partitions before data, so that it finds a value that is delivered during the check. */
-  #check(bucket: string, epoch: number, done: CheckCallback): void {
+  /**
+   * Checks hints and former partitions before data, so that it finds a value that is delivered during the check.
+   * A handover ends by itself if every member is reachable, so the check waits for it until `waitUntil`.
+   */
+  #check(bucket: string, epoch: number, waitUntil: Millis, done: CheckCallback): void {
     const { peers, ring, surveys } = this.#deps;
     const { state } = ring();
     const w = findBucket(state, bucket)?.w || this.#deps.w;
@@ -194,8 +204,14 @@ export class BucketCreations {
         const holder = nodes.find((node) => answers.get(node)?.hasValue);
         const refusal =
           holder === undefined ? checkQuorum(answers) : notEmptyError(bucket, holder, place);
-        if (refusal !== undefined) done(refusal);
-        else next(answers);
+        const at = this.#deps.now() + tuning.recheckIntervalMs;
+        const awaitsHandover =
+          holder === undefined &&
+          members.every((node) => answers.has(node)) &&
+          answers.values().some(({ hasFormerValue }) => hasFormerValue);
+        if (refusal === undefined) next(answers);
+        else if (!awaitsHandover || at > waitUntil) done(refusal);
+        else this.#rechecks.add({ at, run: () => this.#check(bucket, epoch, waitUntil, done) });
       };
       const suffices = (answers: Answers): boolean =>
         checkQuorum(answers) === undefined && nodes.filter(isSlow).every((id) => answers.has(id));

@@ -186,10 +186,10 @@ describe("creating a consistent bucket", () => {
 
   describe("while a write of nodes 4 and 5 has not reached the other nodes", () => {
     /** Starts five nodes, of which 4, 5 and 1 own the key. */
-    async function startFiveNodes(): Promise<SimCluster> {
+    async function startFiveNodes(w = 2): Promise<SimCluster> {
       const partition = keyOf("locks", Buffer.from("key")).high >>> 30;
       const owners = [0, 1, 2, 3].map((one) => (one === partition ? [4, 5, 1] : [1, 2, 3]));
-      const cluster = await startCluster({ nodes: 5, owners });
+      const cluster = await startCluster({ nodes: 5, owners, w });
       await cluster.run(3_000);
       return cluster;
     }
@@ -197,7 +197,8 @@ describe("creating a consistent bucket", () => {
     /** Writes the key while nodes 4 and 5 are cut off. Afterwards, only data cannot leave those two. */
     async function writeOnTwoNodes(cluster: SimCluster): Promise<void> {
       cluster.network.partition([4, 5], [1, 2, 3]);
-      expect(await set(cluster, 4, "acknowledged")).toMatchObject({ acks: 2 });
+      const write = { ...setCommand(cluster, "acknowledged"), w: 2 };
+      expect(await cluster.runRequest(4, write)).toMatchObject({ acks: 2 });
       cluster.intercept = (from, to, { kind }) =>
         from > 3 !== to > 3 && /^(write|hints|tree|transfer)/.test(kind);
       cluster.network.heal();
@@ -228,8 +229,8 @@ describe("creating a consistent bucket", () => {
     });
 
     /** Node 4 misses the leave of node 5, and writes to that node before it learns that its partition has moved. */
-    async function writeDuringLeave(): Promise<SimCluster> {
-      const cluster = await startFiveNodes();
+    async function writeDuringLeave(w = 2): Promise<SimCluster> {
+      const cluster = await startFiveNodes(w);
       cluster.network.partition([4], [1, 2, 3, 5]);
       await cluster.admin(1, "leave", { node: 5 });
       const hasMoved = (): boolean => !cluster.ringOf(1).owners.flat().includes(5);
@@ -255,6 +256,17 @@ describe("creating a consistent bucket", () => {
       cluster.network.partition([4], [1, 2, 3, 5]);
       await cluster.run(3_000);
       await expectWriteToSurvive(cluster, /QUORUM_UNAVAILABLE.*node 5 \(it is handing over/);
+    });
+
+    test("waits for the handover of node 5 if every node is reachable", async () => {
+      const cluster = await writeDuringLeave(1);
+      // Node 4 delivers its hints, so that only the handover can delay the creation.
+      cluster.intercept = (from, _, { kind }) =>
+        from === 5 && /^(write|hints|tree|transfer)/.test(kind);
+      await cluster.run(3_000);
+      const [holdsHandover, releaseAt] = [cluster.intercept, cluster.now + 500];
+      cluster.intercept = (...message) => cluster.now < releaseAt && holdsHandover(...message);
+      await expectWriteToSurvive(cluster, /BUCKET_EXISTS/);
     });
 
     test("is refused if node 5 was rolled back, and node 4 is cut off", async () => {
