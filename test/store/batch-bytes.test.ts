@@ -22,8 +22,9 @@ const keys = Array.from({ length: 8 }, (_, i) => keyFrom(`key ${i}`));
 const value = new Uint8Array(600_000);
 let opened: OpenStore;
 
+// At protocol 7, the token entries hold the values.
 beforeEach(async () => {
-  opened = await openStore(undefined, { partitions: 1 });
+  opened = await openStore(undefined, { partitions: 1, protocol: 7 });
   for (const key of keys) await writeDurably(opened.store, key, change("", { value }));
   await opened.engine.flush();
 });

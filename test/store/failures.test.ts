@@ -1,6 +1,8 @@
 /** Tests the store's handling of corruption, engine failures, closing and unsupported versions. */
 import { describe, expect, test, vi } from "vitest";
 import { partitionOf } from "../../src/model/base/key.ts";
+import { encodeIndexKey, encodeRecordKey, selfTarget } from "../../src/store/encoding/keyspace.ts";
+import { headerMarker, recordMarker } from "../../src/store/encoding/record.ts";
 import { Store } from "../../src/store/store.ts";
 import {
   change,
@@ -27,11 +29,8 @@ describe("a corrupt record", () => {
     const other = keyNotIn(partition);
     await writeDurably(opened.store, other, change("bread"));
     await opened.store.close();
-    const data = opened.engine.scan({ gte: Uint8Array.of(3), lt: Uint8Array.of(4) });
-    for (const [key] of await data.nextMany(10)) {
-      if (key.length === 10 + "cart".length) await opened.engine.put(key, Uint8Array.of(0x47, 1));
-    }
-    await data.close();
+    await opened.engine.put(encodeIndexKey(cart), Uint8Array.of(recordMarker, 0x47, 1));
+    await opened.engine.put(encodeRecordKey(cart, selfTarget), Uint8Array.of(headerMarker, 0x47, 1));
     const onDamage = vi.fn();
     const { engine } = opened;
     const store = await Store.open({ engine, partitions, newActor, onDamage });

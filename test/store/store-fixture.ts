@@ -7,6 +7,7 @@ import { openWithEnv } from "../../native-free-engine/open.ts";
 import type { StoreOutcome } from "../../src/core/events.ts";
 import type { NodeId } from "../../src/model/base/ids.ts";
 import { type Key, keyOf } from "../../src/model/base/key.ts";
+import { protocolVersionMax } from "../../src/model/base/protocol-version.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -41,22 +42,24 @@ export interface OpenStore {
 
 interface OpenStoreOptions extends Partial<StoreOptions> {
   readonly durability?: Durability;
+  /** The protocol of a new directory's ring. Default: the newest. */
+  readonly protocol?: number;
 }
 
 export async function openStore(
   disk = new MemoryDisk(),
-  { durability, ...options }: OpenStoreOptions = {},
+  { durability, protocol, ...options }: OpenStoreOptions = {},
 ): Promise<OpenStore> {
   const engine = await openEngineOn(disk, durability);
-  await saveFirstRing(engine);
+  await saveFirstRing(engine, protocol);
   const store = await Store.open({ engine, partitions, newActor, ...options });
   return { disk, engine, store };
 }
 
 /** Saves a ring in a new database, as a node does before it opens its store. That sets the store version. */
-export async function saveFirstRing(engine: Engine): Promise<void> {
+export async function saveFirstRing(engine: Engine, protocol = protocolVersionMax): Promise<void> {
   if ((await detectStoreFormat(engine)).kind !== "empty") return;
-  const ring = ringOf(membersOf(3), partitions);
+  const ring = { ...ringOf(membersOf(3), partitions), protocol };
   await engine.batch(ringWrites(encodeRing(ring)), { sync: true });
 }
 

@@ -8,7 +8,7 @@ import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts
 import { EngineError } from "../../../native-free-engine/errors.ts";
 import type { Engine, EngineOptions } from "../../../native-free-engine/index.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
-import { directGet } from "../../../native-free-engine/read/direct-get.ts";
+import { borrowedGet } from "../../../native-free-engine/read/direct-get.ts";
 import { decodeMetadataFromFile } from "../../../native-free-engine/sstable/metadata.ts";
 import { TableWriter } from "../../../native-free-engine/sstable/writer.ts";
 import { type Key, partitionOf } from "../../../src/model/base/key.ts";
@@ -156,7 +156,7 @@ test("a reworded error from a read or a worker thread still starts a repair", as
   const healing = { onCorruption: repair.report.bind(repair) } as never;
   const store = await Store.open({ engine, partitions, newActor, healing });
   const error = new EngineError("CORRUPTION", "reworded", { place: { file: files[0]! } });
-  vi.spyOn(engine, directGet).mockRejectedValueOnce(error);
+  vi.spyOn(engine, borrowedGet).mockRejectedValueOnce(error);
   await runWork(store, { kind: "read-batch", reads: [{ key: keys[0]!, targets: [] }] });
   expect(repair.pending).toEqual([{ file: files[0], problem: "reworded" }]);
 
@@ -447,7 +447,7 @@ test("the damage log stays small, and covers every key that many blob files lost
 test.each([
   { value: "an overwritten value", listed: 2, reopens: 0 },
   { value: "a current value", listed: 1, reopens: 1 },
-])("damage to $value in a blob file leaves the key index", async ({ listed, reopens }) => {
+])("damage to $value in a blob file rebuilds the key index $reopens times", async ({ listed, reopens }) => {
   const disk = new MemoryDisk();
   const { engine, healer, scrub, clock } = await open(disk);
   const openStore = vi.spyOn(Store, "open");
@@ -477,7 +477,8 @@ test.each([
   expect(healer.repair.pending).toEqual([]);
   expect(openStore).toHaveBeenCalledTimes(1 + reopens);
   const written = batch.mock.calls.flatMap(([writes]) => [...writes].map(({ key }) => key));
-  expect(written).not.toContainEqual(metaKey("key-index"));
+  expect(written.some((key) => Buffer.from(key).includes("key-index"))).toBe(reopens > 0);
+  await (await openStore.mock.results.at(-1)!.value).ready();
   const query = { bucket: "", range: keyRangeOf({}), reverse: false, keysOnly: true, limit: 10 };
   const all = Array.from({ length: partitions }, (_, i) => i);
   const work = { kind: "range", query, partitions: all, bytes: 1 << 20 } as const;

@@ -38,10 +38,10 @@ const now = 1_700_000_000_000;
 const clock = { now: () => now, elapsed: () => 0 };
 
 /** Opens a store as a node does, which writes its identity first. */
-async function open(disk: MemoryDisk, options: Partial<StoreOptions> = {}) {
+async function open(disk: MemoryDisk, options: Partial<StoreOptions> = {}, protocol?: number) {
   const engine = await openEngineOn(disk);
   await engine.put(metaKey("node"), "identity");
-  await saveFirstRing(engine);
+  await saveFirstRing(engine, protocol);
   const scan = vi.spyOn(engine, "scan");
   const defaults = { engine, partitions, newActor, clock, summaryStoreBytesMin: 0 };
   const store = await Store.open({ ...defaults, ...options });
@@ -56,8 +56,9 @@ async function stop({ store, engine }: OpenStore): Promise<void> {
 }
 
 /** Writes values, expiring values, tombstones and hints. */
-async function openFilled(valueBytes = 10) {
-  const opened = await open(new MemoryDisk());
+async function openFilled(valueBytes = 10, protocol?: number) {
+  const opened = await open(new MemoryDisk(), {}, protocol);
+  await opened.store.converted();
   const value = "v".repeat(valueBytes);
   const write = (key: Key, i: number) =>
     writeDurably(
@@ -345,7 +346,8 @@ test.each([
 });
 
 test("the startup scan limits its rate, and serves requests and urgent partitions meanwhile", async () => {
-  const first = await openFilled(200_000);
+  // At protocol 7, the scan reads the values.
+  const first = await openFilled(200_000, 7);
   await closeStore(first);
   let elapsedMs = 0;
   let resume: (() => void) | undefined;

@@ -271,7 +271,6 @@ describe("a large record", () => {
       await runGcRound(store, text.length === large.length ? 1 : 2);
       await writeDurably(store, cart, change(text), { context });
     }
-    // A large record is written in a batch with its header in the key index.
     const records = batch.mock.calls.filter(([writes]) =>
       writes.some(({ key }) => key[0] === kindData),
     );
@@ -288,9 +287,16 @@ test("a sweep on a full disk removes tombstones, and leaves the metadata of valu
     .sort((a, b) => a.high - b.high);
   await writeDurably(store, kept!, change("milk"));
   for (const key of deleted) await writeDurably(store, key, change(undefined));
-  const put = vi.spyOn(engine, "put").mockRejectedValue(new EngineError("DISK_FULL", "full"));
+  const batch = engine.batch.bind(engine);
+  const refused: unknown[] = [];
+  vi.spyOn(engine, "batch").mockImplementation((writes, options) => {
+    if (!writes.some(({ type, key }) => type === "put" && key[0] === kindData))
+      return batch(writes, options);
+    refused.push(options);
+    return Promise.reject(new EngineError("DISK_FULL", "full"));
+  });
   await runGcRound(store, 1);
-  expect(put.mock.calls.map(([, , options]) => options)).toEqual([undefined]);
+  expect(refused).toEqual([undefined]);
   expect(await readGcState(store)).toMatchObject({ reapable: 0, tombstones: 0 });
   await closeStore(opened);
 });

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { withWholeKeyToken } from "../../../src/model/base/key.ts";
+import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import {
   deleteReservedBucket,
   findReservedBuckets,
@@ -13,7 +14,7 @@ const keysOf = (count: number, keyAt: (name: string) => object) =>
   Array.from({ length: count }, (_, n) => keyAt(`a/${n}`));
 
 test("finds old hints and values, also behind several batches of other keys", async () => {
-  const opened = await openStore();
+  const opened = await openStore(undefined, { protocol: 7 });
   const { store, engine } = opened;
   await store.ready();
   const merge = (keys: object[], versions = remoteWrite("v")) =>
@@ -27,6 +28,7 @@ test("finds old hints and values, also behind several batches of other keys", as
   expect(await find()).toEqual([]);
 
   await merge([oldKey("z", "x@rows")]);
+  await engine.put(encodeIndexKey(oldKey("z", "x@rows")), "");
   const entry = { key: oldKey("a/1", "hinted@rows"), versions: tombstone };
   await runWork(store, { kind: "store-hints", targets: [2], entry });
   expect(await find()).toEqual(["hinted@rows", "x@rows"]);

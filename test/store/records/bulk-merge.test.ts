@@ -1,6 +1,6 @@
 /** Tests the merge of a transferred key range, which skips the reads of absent keys. */
 import { afterEach, expect, test, vi } from "vitest";
-import { directGet } from "../../../native-free-engine/read/direct-get.ts";
+import { borrowedGet } from "../../../native-free-engine/read/direct-get.ts";
 import { createDeferred } from "../../../native-free-engine/write/wal-syncer.ts";
 import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
 import { rootOf, rootQuery } from "../../../src/core/events.ts";
@@ -58,7 +58,7 @@ const listAll = { kind: "list", partition: 0, after: undefined, limit: 400, byte
 test("only the keys that the store has are read", async () => {
   const { store, engine } = await open();
   await writeDurably(store, key, change("local"));
-  const get = vi.spyOn(engine, directGet);
+  const get = vi.spyOn(engine, borrowedGet);
   expect(await mergeRange(store)).toEqual({ kind: "merged", changed: entries.length, stale: 0 });
   expect(get).toHaveBeenCalledTimes(1);
   await expectBothValues();

@@ -28,7 +28,7 @@ const indexed = async (engine) =>
 
 /** Returns the disk of a store whose records have no index, as releases before 0.3.0 left it. */
 async function writeWithoutIndex(keys: string[]) {
-  const { store, engine, disk } = await openIndexed();
+  const { store, engine, disk } = await openIndexed(7);
   await load(store, keys);
   await store.close();
   for (const key of keys) await engine.delete(encodeIndexKey(keyFrom(key)));
@@ -37,8 +37,8 @@ async function writeWithoutIndex(keys: string[]) {
   return disk;
 }
 
-async function openIndexed() {
-  const opened = await openStore();
+async function openIndexed(protocol?: number) {
+  const opened = await openStore(undefined, { protocol });
   await opened.store.ready();
   return opened;
 }
@@ -88,7 +88,7 @@ test("an interrupted build resumes after a restart", async () => {
 });
 
 test("a salvaged store indexes its records again, and lists nothing meanwhile", async () => {
-  const first = await openIndexed();
+  const first = await openIndexed(7);
   await load(first.store, names(5));
   await first.store.close();
   await first.engine.delete(encodeIndexKey(keyFrom("k1002")));
@@ -101,23 +101,6 @@ test("a salvaged store indexes its records again, and lists nothing meanwhile", 
   await second.store.ready();
   expect(keysOf(await list(second.store))).toEqual(names(5));
   await closeStore(second);
-});
-
-test("only the creation and the removal of a record write to the index", async () => {
-  const opened = await openIndexed();
-  const { store, engine } = opened;
-  const key = keyFrom("k");
-  const { context } = await writeDurably(store, key, change("1"));
-  const batch = vi.spyOn(engine, "batch");
-  await writeDurably(store, key, change("2"), { context });
-  await writeDurably(store, keyFrom("hint"), change("2"), { targets: [4] });
-  expect(batch.mock.calls.flatMap(([writes]) => writes).filter(({ key }) => key[0] === 5)).toEqual(
-    [],
-  );
-  expect(await indexed(engine)).toBe(1);
-  await runWork(store, { kind: "drop-partition", partition: partitionOf(key, partitions) });
-  expect(await indexed(engine)).toBe(0);
-  await closeStore(opened);
 });
 
 test("a record is indexed if the write that created it fails and the next one succeeds", async () => {
@@ -170,17 +153,6 @@ test("a filtered page in token order has no other keys and no unwanted values", 
   expect(keysOf({ entries }).sort()).toEqual(names(100));
   for (const { key, versions } of entries)
     expect([key.bucket, versions.siblings[0].value.length]).toEqual(["b", 0]);
-  await closeStore(opened);
-});
-
-test("the index has the header of a large record", async () => {
-  const opened = await openIndexed();
-  const { store, engine } = opened;
-  const key = keyFrom("k");
-  const { context } = await writeDurably(store, key, change("v".repeat(2_000)));
-  expect((await engine.get(encodeIndexKey(key))).length).toBeGreaterThan(0);
-  await writeDurably(store, key, change(undefined), { context });
-  expect((await list(store, { keysOnly: true })).entries).toEqual([]);
   await closeStore(opened);
 });
 
@@ -241,8 +213,9 @@ describe("a deleted key", () => {
   test("keeps its index entry if the write of its committed tombstone fails", async () => {
     const opened = await openIndexed();
     const { store, engine } = opened;
+    await store.converted();
     await replicate(store, value(1));
-    vi.spyOn(engine, "put").mockRejectedValueOnce(new EngineError("DISK_FULL", "full"));
+    vi.spyOn(engine, "batch").mockRejectedValueOnce(new EngineError("DISK_FULL", "full"));
     await Promise.all([replicate(store, tombstone(2)), unindex(store, tombstone(2))]);
     await engine.flush();
     expect((await list(store)).entries[0].versions.siblings).toHaveLength(1);
