@@ -12,12 +12,12 @@ import { confirm, isPromptVisible } from "../cluster/membership.ts";
 import { createBucketWithHint } from "../data/bucket-kinds.ts";
 import { ClusterWriter, consistentValues, type ImportCounts } from "../data/cluster-writer.ts";
 import { usableHome } from "../data/consistent-buckets.ts";
+import { EntryOrder } from "./entry-order.ts";
 import type { BackupReader } from "./file-reader.ts";
 import type { Manifest } from "./format.ts";
 import { attemptMs, type BackupJob } from "./job.ts";
 import { waitUntilReady } from "./readiness.ts";
 import { verifySelection } from "./selection.ts";
-import { TokenOrder } from "./token-order.ts";
 
 /** Four full frames. An empty target returns no values, so the writer's byte limit bounds memory. */
 const putsInFlightIfEmpty = 1024;
@@ -207,7 +207,7 @@ export async function writeEntries(
 ) {
   const counts = { imported: 0, expired: 0 };
   const writer = newWriter(job, client, counts, n, isEmpty ? putsInFlightIfEmpty : undefined);
-  const order = new TokenOrder();
+  const order = new EntryOrder();
   // The keys of a snapshot come first, in key order.
   const consistent = new Set(buckets.filter((one) => one.consistent).map(({ name }) => name));
   const addAll = async (): Promise<void> => {

@@ -180,6 +180,8 @@ export type StoreWork =
       readonly kind: "merge";
       readonly entries: readonly Entry[];
       readonly round: number;
+      /** The GC round of each partition, if the entries are of several. Replaces `round`. */
+      readonly rounds?: ReadonlyMap<Partition, number> | undefined;
       /** Set if the entries are a sorted key range that this node mostly lacks, which saves reads. */
       readonly isRange?: true;
       /** If the disk has less spare space than this, nothing is merged. Outcome: `no-spare-space`. */
@@ -279,6 +281,8 @@ export type StoreWork =
   | {
       readonly kind: "list";
       readonly partition: Partition;
+      /** If set, the page has the keys of all these partitions, in key order, and no tombstones. */
+      readonly partitions?: readonly Partition[] | undefined;
       readonly after: Key | undefined;
       readonly limit: number;
       readonly bytes: number;
@@ -547,6 +551,8 @@ export type StoreOutcome =
       readonly hashes: readonly Hash[];
       /** Set if the tree may lack keys that were lost with a damaged file. */
       readonly hasUnrefilledKeys?: true;
+      /** Set if the store reads many partitions much faster with one `list` in key order. */
+      readonly prefersKeyOrder?: true;
     }
   /** `leaves` is a bitmap of the non-empty Merkle leaves, least significant bit first. */
   | {
@@ -567,6 +573,8 @@ export type StoreOutcome =
       readonly isEnd: boolean;
       /** The number of keys in the partition, tombstones included, if the store has counted them. */
       readonly keyCount?: number;
+      /** The GC round of each of the `partitions` of a `list`. */
+      readonly rounds?: readonly number[];
       /** The last key that a `range` or a filtered `list` examined, unless `isEnd`. */
       readonly scannedTo?: Key | undefined;
       readonly wallTime?: Millis | undefined;

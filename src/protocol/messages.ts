@@ -346,6 +346,8 @@ export type TransferMessage =
       readonly after: Key | undefined;
       /** The hash of each leaf in `skip`. The source only compares them. */
       readonly leafHashes?: readonly Hash[];
+      /** Asks for the keys of all these partitions, in key order and without tombstones. */
+      readonly partitions?: readonly Partition[] | undefined;
     }
   | {
       readonly kind: "transfer-chunk";
@@ -359,6 +361,8 @@ export type TransferMessage =
       readonly next: Key | undefined;
       /** How many keys the source read for this chunk, skipped ones included, and how many it has. */
       readonly progress?: { readonly read: number; readonly total: number } | undefined;
+      /** The GC round of each of the request's `partitions`. Replaces `round`. */
+      readonly rounds?: readonly number[] | undefined;
     }
   | {
       readonly kind: "transfer-close";
@@ -367,6 +371,8 @@ export type TransferMessage =
       readonly outcome: "equal" | "differs" | "busy" | "refused";
       /** Answers `leafHashes` with a bitmap of the leaves that need no transfer. */
       readonly equalLeaves?: Uint8Array;
+      /** With `differs`: the source reads many partitions faster in one request with `partitions`. */
+      readonly prefersKeyOrder?: boolean | undefined;
     }
   /** Asks the receiver which of these partitions it holds a complete replica of. */
   | {

@@ -41,7 +41,7 @@ import { DiscardedRecords, type SaveDiscarded } from "./listings/discarded-recor
 import { ExpiredRanges } from "./listings/expired-ranges.ts";
 import { hasValue } from "./listings/find-value.ts";
 import { readHintedRows } from "./listings/hinted-rows.ts";
-import { readFilteredPage, readRangePage } from "./listings/listings.ts";
+import { readFilteredPage, readRangePage, readTransferPage } from "./listings/listings.ts";
 import { LiveKeys, type LiveKeysDeps } from "./listings/live-keys.ts";
 import { PageReader } from "./listings/pages.ts";
 import { StoreSnapshots } from "./listings/snapshots.ts";
@@ -86,8 +86,12 @@ export interface StoreOptions {
   readonly summaryStoreBytesMin?: number;
   /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
   readonly rewrittenValueBytesMax?: number;
+  /** If true, the engine keeps its writes in memory, so the store converts no record. */
+  readonly isReadOnly?: boolean;
   /** The conversion of old records frees their space each time it has moved this many bytes. Default: 64 MiB. */
   readonly conversionStepBytes?: number;
+  /** From this size of its tables, the store offers transfers in key order. Default: the size of the block cache. */
+  readonly keyOrderTransferBytesMin?: number;
   /** The size of the log that watches follow. Default: 16 MiB. */
   readonly changeLogBytes?: number | undefined;
   /** Called once if the engine can no longer write. The node must then restart. */
@@ -153,6 +157,7 @@ export class Store {
   /** Undefined if the store loaded the summary of a clean stop. */
   readonly #startupScan: StartupScan | undefined;
   readonly #summaryStoreBytesMin: number;
+  readonly #keyOrderTransferBytesMin: number | undefined;
   /** Set by a failed write, which the trees and counts may include although the engine does not. */
   #hasFailedWrite = false;
   readonly #onFatal: (error: unknown) => void;
@@ -196,6 +201,7 @@ export class Store {
     this.#healing = options.healing;
     this.#outcomes = new OutcomeQueue(options.healing?.onCorruption);
     this.#compaction = new ManualCompaction(engine);
+    this.#keyOrderTransferBytesMin = options.keyOrderTransferBytesMin;
     this.#summaryStoreBytesMin = options.summaryStoreBytesMin ?? summaryStoreBytesMinDefault;
     const context: StoreContext = {
       engine,
@@ -214,7 +220,7 @@ export class Store {
       index: new KeyIndex(progress, {
         engine,
         actors,
-        usesKeyEntries: () => this.#records.layout.usesKeyEntries,
+        mayConvert: () => this.#records.layout.usesKeyEntries && !options.isReadOnly,
         repairEntries: (keys) => this.#writer.repairEntries(keys),
         moveRecords: (keys) => this.#writer.moveRecords(keys),
         sleep: options.sleep,
@@ -448,7 +454,12 @@ export class Store {
       case "tree": {
         const tree = trees.readHashes(work, watermarks.get(work.partition).round);
         const hasUnrefilledKeys = unrefilledKeys?.areIn(work.partition);
-        this.#outcomes.deliver(done, hasUnrefilledKeys ? { ...tree, hasUnrefilledKeys } : tree);
+        const prefersKeyOrder = this.#prefersKeyOrder();
+        this.#outcomes.deliver(done, {
+          ...tree,
+          ...(hasUnrefilledKeys && { hasUnrefilledKeys }),
+          ...(prefersKeyOrder && { prefersKeyOrder }),
+        });
         return;
       }
       case "occupied":
@@ -521,6 +532,7 @@ export class Store {
       case "by-token":
         return this.#pageReader.readByToken(work);
       case "list": {
+        if (work.partitions) return readTransferPage(this.#context, work, work.partitions);
         const page =
           work.filter === undefined
             ? await this.#pageReader.readPartitionPage(work)
@@ -595,6 +607,16 @@ export class Store {
   async #whenSynced(page: StoreOutcome): Promise<StoreOutcome> {
     if (page.kind === "entries") await this.#records.waitForSyncs(page.entries);
     return page;
+  }
+
+  /** Whether a transfer in token order would read most records from the disk, one at a time. */
+  #prefersKeyOrder(): boolean {
+    const { engine, index } = this.#context;
+    if (!index.isConverted) return false;
+    const { levels, memtableBytes, cacheBytesMax } = engine.stats();
+    // Either order reads the values of blob files one at a time.
+    const bytes = levels.reduce((sum, level) => sum + level.bytes, memtableBytes);
+    return bytes >= (this.#keyOrderTransferBytesMin ?? cacheBytesMax);
   }
 
   #hasSpareSpace({ spareBytesMin }: StoreWorkOf<"merge">): boolean {

@@ -3,8 +3,8 @@ import { gunzipSync } from "node:zlib";
 import { expect, test } from "vitest";
 import { needsRound, rowsOver } from "../../bench/cluster/cpu/limit.ts";
 import { buildBackup } from "../../bench/cluster/cpu/restore.ts";
+import { EntryOrder } from "../../bin/backup/entry-order.ts";
 import { checksumBytes, signature } from "../../bin/backup/format.ts";
-import { TokenOrder } from "../../bin/backup/token-order.ts";
 
 test.each([
   ["without a limit", undefined, [0.9, 1.3], 3],
@@ -27,6 +27,6 @@ test("a row is over the limit if its median is", () => {
 test("the backup of the restore workload is in token order, as that of kvctl is", () => {
   const body = buildBackup("b", 100).subarray(signature.length, -checksumBytes);
   const lines = gunzipSync(body).toString().split("\n").slice(0, 100);
-  const order = new TokenOrder();
+  const order = new EntryOrder();
   expect(lines.filter((line) => order.advance(JSON.parse(line)))).toHaveLength(100);
 });

@@ -202,7 +202,7 @@ const adminSamples: readonly (readonly [names: string, valid: object])[] = [
   ["ring sizes hints transfers cleanup abort scrub-progress", {}],
   ["status activity", { epoch: 5, differing: [0], withUsage: true, lastMs: 10, withEvents: true }],
   ["locate versions", { bucket: "locks", key: "61" }],
-  ["snapshot-open snapshot-coverage", { bucket: "locks" }],
+  ["snapshot-open snapshot-coverage scanned-buckets", { bucket: "locks" }],
   ["snapshot-renew snapshot-close", { id: 1 }],
   [
     "scan-buckets",

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { EngineScan } from "../../native-free-engine/iterator/scan.ts";
 import { leavesPerTree } from "../../src/core/anti-entropy/merkle.ts";
 import type { StoreWork } from "../../src/core/events.ts";
+import { kindData } from "../../src/store/encoding/keyspace.ts";
 import { repairLostActors } from "../../src/store/offline/lost-actors.ts";
 import { NodeDirectory } from "../../src/store/offline/node-directory.ts";
 import { Store } from "../../src/store/store.ts";
@@ -59,7 +60,8 @@ test.each<[string, () => Promise<unknown>]>([
   const nextMany = vi.spyOn(EngineScan.prototype, "nextMany");
   await read();
   const batches = await Promise.all(nextMany.mock.results.map((result) => result.value));
-  expect(Math.max(...batches.map(({ length }) => length))).toBe(2);
+  const withValues = batches.filter((pairs) => pairs.every(([key]) => key[0] === kindData));
+  expect(Math.max(...withValues.map(({ length }) => length))).toBe(2);
 });
 
 test("a read by token reads no record of another token", async () => {

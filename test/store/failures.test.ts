@@ -30,7 +30,10 @@ describe("a corrupt record", () => {
     await writeDurably(opened.store, other, change("bread"));
     await opened.store.close();
     await opened.engine.put(encodeIndexKey(cart), Uint8Array.of(recordMarker, 0x47, 1));
-    await opened.engine.put(encodeRecordKey(cart, selfTarget), Uint8Array.of(headerMarker, 0x47, 1));
+    await opened.engine.put(
+      encodeRecordKey(cart, selfTarget),
+      Uint8Array.of(headerMarker, 0x47, 1),
+    );
     const onDamage = vi.fn();
     const { engine } = opened;
     const store = await Store.open({ engine, partitions, newActor, onDamage });

@@ -159,7 +159,7 @@ async function* readBucket(
   locks.checkUpTo("end");
 }
 
-async function runAdmin(
+export async function runAdmin(
   deps: ClientDeps,
   name: string,
   args: object,

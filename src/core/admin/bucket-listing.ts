@@ -6,8 +6,9 @@
 import type { Millis, NodeId } from "../../model/base/ids.ts";
 import { bucketDefaults } from "../../model/ring/bucket-changes.ts";
 import { bucketRecordsOf, findBucket } from "../../model/ring/buckets.ts";
+import { keyOrderedRecords, supports } from "../../model/ring/features.ts";
 import { currentMemberIds, type RingState } from "../../model/ring/ring-state.ts";
-import type { BucketListing } from "../../protocol/admin/buckets.ts";
+import type { BucketListing, ScannedBuckets } from "../../protocol/admin/buckets.ts";
 import type { KeyCount } from "../../protocol/admin/status.ts";
 import { type KeyCountReport, reportedBucketsMax, reportKeyCounts } from "./key-counts.ts";
 import { type ReportDeps, selectListed } from "./report.ts";
@@ -67,6 +68,24 @@ export function buildBucketListing(
     return searched.has(name) ? { ...bucket, hasData: withData.has(name) } : bucket;
   });
   return { buckets, complete };
+}
+
+/**
+ * Returns null if a scan of all buckets must use token order: if a node has not reported all its buckets, if
+ * no read quorum covers the owners of every data centre, or if the records are still stored in that order.
+ */
+export function scannedBucketsOf(
+  state: RingState,
+  reports: ReadonlyMap<NodeId, BucketsReport>,
+): ScannedBuckets | null {
+  const { buckets, complete } = buildBucketListing(state, { ask: "buckets" }, reports);
+  const members = new Set(currentMemberIds(state));
+  const dcs = new Set(state.members.flatMap(({ id, dc }) => (members.has(id) ? dc : [])));
+  if (!complete || dcs.size > 1 || !supports(state, keyOrderedRecords)) return null;
+  const named = buckets
+    .filter(({ hasData }) => hasData)
+    .map(({ name, consistent }) => ({ name, isConsistent: consistent === true }));
+  return { buckets: [{ name: "", isConsistent: false }, ...named], n: state.n };
 }
 
 /** Adds the sizes of the buckets that `only` lists, or of all buckets by default. */

@@ -35,6 +35,7 @@ import {
 } from "./membership.ts";
 import { openSnapshot } from "./open-snapshot.ts";
 import { transfersReply } from "./report.ts";
+import { scannedBucketsOf } from "./bucket-listing.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { snapshotCoverageOf } from "./snapshot-coverage.ts";
 import { buildStatus } from "./status.ts";
@@ -150,6 +151,14 @@ const adminCommands = {
     }),
   },
   "scan-buckets": { role: "read", unscopedAction: "scan all buckets", run: scanBuckets },
+  "scanned-buckets": {
+    role: "read",
+    unscopedAction: "scan all buckets",
+    run: survey({
+      question: () => ({ ask: "buckets" }),
+      reply: (reports, { deps }) => scannedBucketsOf(deps.ring().state, reports),
+    }),
+  },
   "snapshot-coverage": {
     ...snapshotAccess,
     run: survey({

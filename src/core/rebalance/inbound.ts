@@ -5,6 +5,8 @@
  *
  * Progress is not saved. After a restart, the transfer skips the Merkle leaves that equal the
  * source's.
+ *
+ * A transfer can also stream other partitions with its own, in key order (key-order-groups.ts).
  */
 
 import { assert } from "../../../native-free-engine/base/assert.ts";
@@ -44,6 +46,7 @@ type CloseMessage = MessageOf<"transfer-close">;
 interface ChunkRequest {
   readonly requestId: number;
   readonly chunkCount: number;
+  readonly partitions: readonly Partition[] | undefined;
   /** When the request was sent, or when a chunk was last received or merged. */
   lastActivityAt: Millis;
   nextChunkIndex: number;
@@ -68,6 +71,10 @@ export class InboundTransfer {
   lastChunkBytes = 0;
   /** The fraction of the partition's keys up to `resumeAfterKey`, from 0 to 1. */
   fractionDone = 0;
+  /** Set if the source has answered the probe with an offer to stream in key order. */
+  isOfferedKeyOrder = false;
+  /** The partitions of a stream in key order. The scheduler removes those that it no longer needs. */
+  group: Set<Partition> | undefined;
   #localMerkleRoot: Hash = { high: 0, low: 0 };
   #skippedLeaves: Uint8Array = noLeaves;
   /** The hashes of `#skippedLeaves`, until the source has compared them with its own. */
@@ -128,6 +135,13 @@ export class InboundTransfer {
     this.#sendRequest(now);
   }
 
+  /** Changes the order of the next streams, which start from the beginning. Call only while stopped. */
+  setGroup(group: Set<Partition> | undefined): void {
+    this.group = group;
+    this.resumeAfterKey = undefined;
+    this.fractionDone = 0;
+  }
+
   /** Abandons the current request but keeps the progress. */
   stop(): void {
     this.source = undefined;
@@ -139,6 +153,7 @@ export class InboundTransfer {
     const request = this.#request;
     if (request?.requestId !== message.transfer || from !== this.source) return;
     if (message.kind === "transfer-close") {
+      this.isOfferedKeyOrder = message.prefersKeyOrder === true;
       if (message.outcome === "differs" && this.#leafHashes !== undefined) {
         this.#skippedLeaves = message.equalLeaves ?? noLeaves;
         this.#leafHashes = undefined;
@@ -147,7 +162,10 @@ export class InboundTransfer {
       return;
     }
     const ring = this.#deps.ring();
-    const isValid = message.entries.every(({ key }) => ring.partitionOf(key) === this.partition);
+    const asked = new Set(request.partitions ?? [this.partition]);
+    const isValid =
+      message.rounds?.length === request.partitions?.length &&
+      message.entries.every(({ key }) => asked.has(ring.partitionOf(key)));
     if (!isValid || message.index >= request.chunkCount) {
       this.#end(now, "refused");
       return;
@@ -179,8 +197,10 @@ export class InboundTransfer {
     const allowedChunks = Math.ceil(throttle.bytesIn(limitedChunkMs) / tuning.chunkBytes);
     const chunks = this.#hasStartedStream ? Math.min(tuning.chunks, allowedChunks) : 0;
     const requestId = this.#deps.nextRequestId();
+    const partitions = this.group && [...this.group];
     this.#request = {
       requestId,
+      partitions,
       chunkCount: chunks,
       lastActivityAt: now,
       nextChunkIndex: 0,
@@ -191,10 +211,11 @@ export class InboundTransfer {
       transfer: requestId,
       partition,
       root: this.#localMerkleRoot,
-      skip: this.#skippedLeaves,
+      skip: partitions ? noLeaves : this.#skippedLeaves,
       chunks,
       after: resumeAfterKey,
-      ...(this.#leafHashes && { leafHashes: this.#leafHashes }),
+      ...(partitions && { partitions }),
+      ...(this.#leafHashes && !partitions && { leafHashes: this.#leafHashes }),
     });
   }
 
@@ -203,16 +224,22 @@ export class InboundTransfer {
     const chunk = request.bufferedChunks.get(request.nextChunkIndex);
     if (chunk === undefined) return;
     request.bufferedChunks.delete(request.nextChunkIndex);
-    if (chunk.entries.length === 0) {
+    const [{ group }, ring] = [this, this.#deps.ring()];
+    const entries = group
+      ? chunk.entries.filter(({ key }) => group.has(ring.partitionOf(key)))
+      : chunk.entries;
+    if (entries.length === 0) {
       this.#onMerged(now, request, chunk);
       return;
     }
     this.#isMerging = true;
-    const { entries, round } = chunk;
+    const { round } = chunk;
+    const rounds =
+      request.partitions && new Map(request.partitions.map((one, i) => [one, chunk.rounds![i]!]));
     const bytes = entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
     this.lastChunkBytes = bytes;
     const limit = this.#deps.isReplicaComplete() ? undefined : { spareBytesMin: bytes };
-    const work = { kind: "merge", entries, round, isRange: true, ...limit } as const;
+    const work = { kind: "merge", entries, round, rounds, isRange: true, ...limit } as const;
     this.#deps.effects.store(work, (outcome, later) => {
       this.#isMerging = false;
       this.#deps.throttle.record(later, bytes, later - now);

@@ -2,9 +2,12 @@
  * The sending side of partition transfers. Each chunk is one page read from the store. The only
  * state kept between requests is a lease for each transfer. When `outboundMax` leases are in use,
  * new transfers are refused with `busy`.
+ *
+ * A request names one partition, which is read in token order, or several, which are read in key order
+ * (key-order-groups.ts).
  */
 
-import type { Hash, Millis, NodeId } from "../../model/base/ids.ts";
+import type { Hash, Millis, NodeId, Partition } from "../../model/base/ids.ts";
 import type { Key } from "../../model/base/key.ts";
 import { isSameHash } from "../../model/versions/digest.ts";
 import { payloadBytesOf } from "../../model/versions/versions.ts";
@@ -54,14 +57,14 @@ export class OutboundTransfers {
   }
 
   receive(now: Millis, from: NodeId, request: TransferRequest): void {
-    const { partition, skip, chunks } = request;
-    const isHeld = this.#deps.ring().holds(partition);
+    const { skip, chunks } = request;
+    const isHeld = partitionsOf(request).every((partition) => this.#deps.ring().holds(partition));
     const isValid =
       chunks <= chunksPerRequestMax && (skip.length === 0 || skip.length === leafMapBytes);
     if (!isHeld || !isValid) this.#sendClose(from, request, "refused");
     else if (request.leafHashes !== undefined)
       this.#compareLeaves(from, request, request.leafHashes);
-    else if (request.after === undefined) this.#compareRoots(from, request);
+    else if (request.after === undefined && !request.partitions) this.#compareRoots(from, request);
     else this.#serveChunks(now, from, request);
   }
 
@@ -84,10 +87,13 @@ export class OutboundTransfers {
     const { effects } = this.#deps;
     effects.store(leavesQuery(partition), (outcome) => {
       if (outcome.kind !== "tree" || !outcome.ready) {
-        this.#sendClose(from, request, "differs");
+        this.#sendDiffers(from, request, outcome);
         return;
       }
       const { equalLeaves, differingLeaves } = compareLeaves(outcome.hashes, skip, leafHashes);
+      // A stream in key order cannot skip leaves.
+      const prefersKeyOrder =
+        outcome.prefersKeyOrder && countSetLeaves(equalLeaves) < differingLeaves.length;
       const requireStream = (): void =>
         effects.send(from, {
           kind: "transfer-close",
@@ -95,6 +101,7 @@ export class OutboundTransfers {
           partition,
           outcome: "differs",
           equalLeaves,
+          ...(prefersKeyOrder && { prefersKeyOrder }),
         });
       if (countSetLeaves(equalLeaves) < differingLeaves.length * equalLeavesPerDifferingMin)
         requireStream();
@@ -113,7 +120,7 @@ export class OutboundTransfers {
       const localRoot = rootOf(outcome);
       if (localRoot !== undefined && isSameHash(localRoot, request.root))
         this.#sendClose(from, request, "equal");
-      else if (request.chunks === 0) this.#sendClose(from, request, "differs");
+      else if (request.chunks === 0) this.#sendDiffers(from, request, outcome);
       else this.#serveChunks(now, from, request);
     });
   }
@@ -122,7 +129,7 @@ export class OutboundTransfers {
     const { partition, after } = request;
     const leaseKey = `${from}/${partition}`;
     const isFull = this.#leases.size >= this.#deps.tuning.outboundMax;
-    if (this.#deps.replicaState.of(partition) === "rebuilding")
+    if (partitionsOf(request).some((one) => this.#deps.replicaState.of(one) === "rebuilding"))
       this.#sendClose(from, request, "refused");
     else if (isFull && !this.#leases.has(leaseKey)) this.#sendClose(from, request, "busy");
     else {
@@ -135,22 +142,24 @@ export class OutboundTransfers {
   #readChunk(now: Millis, leaseKey: string, task: SendTask): void {
     const { tuning, effects, throttle } = this.#deps;
     if (!throttle.isReady(now)) return;
-    const { partition } = task.request;
+    const { partition, partitions } = task.request;
     const { after } = task;
     task.isReading = true;
     const bytes = Math.min(tuning.chunkBytes, throttle.bytesIn(limitedChunkMs));
     const bounds = { limit: tuning.chunkKeys, bytes, wantsKeyCount: true };
-    effects.store({ kind: "list", partition, after, ...bounds }, (outcome, later) => {
+    effects.store({ kind: "list", partition, partitions, after, ...bounds }, (outcome, later) => {
       task.isReading = false;
       const lease = this.#leases.get(leaseKey);
       if (lease?.task !== task) return;
       if (outcome.kind !== "entries") {
         this.#leases.delete(leaseKey);
-        this.#sendClose(task.to, task.request, "refused");
+        // The store lists its keys once it has rebuilt its entries. Anti-entropy would have to wait too.
+        const isTemporary = outcome.kind === "failed" && outcome.code === "NOT_READY";
+        this.#sendClose(task.to, task.request, isTemporary ? "busy" : "refused");
         return;
       }
       lease.at = later;
-      const isEnd = outcome.isEnd || outcome.entries.length === 0;
+      const isEnd = outcome.isEnd || lastKeyOf(outcome) === undefined;
       throttle.record(later, this.#sendChunk(task, outcome, isEnd), later - now);
       if (isEnd) this.#leases.delete(leaseKey);
       else if (task.nextChunkIndex >= task.request.chunks) lease.task = undefined;
@@ -162,9 +171,9 @@ export class OutboundTransfers {
   #sendChunk(task: SendTask, page: Page, isEnd: boolean): number {
     const { transfer, partition, skip } = task.request;
     const tree = new MerkleTree({ partition, partitions: this.#deps.ring().partitions });
-    const { entries: listed, round, keyCount } = page;
+    const { entries: listed, round, rounds, keyCount } = page;
     const entries = listed.filter(({ key }) => !isLeafSet(skip, tree.leafOf(key)));
-    const last = listed.at(-1)?.key;
+    const last = lastKeyOf(page);
     const next = isEnd ? undefined : last;
     const { nextChunkIndex } = task;
     task.nextChunkIndex += 1;
@@ -177,11 +186,27 @@ export class OutboundTransfers {
       entries,
       next,
       progress,
+      ...(rounds && { rounds }),
     });
     return entries.reduce((sum, entry) => sum + payloadBytesOf(entry), 0);
+  }
+
+  #sendDiffers(to: NodeId, { transfer, partition }: TransferRequest, tree: StoreOutcome): void {
+    const prefersKeyOrder = tree.kind === "tree" && tree.prefersKeyOrder;
+    const close = { kind: "transfer-close", transfer, partition, outcome: "differs" } as const;
+    this.#deps.effects.send(to, prefersKeyOrder ? { ...close, prefersKeyOrder } : close);
   }
 
   #sendClose(to: NodeId, { transfer, partition }: TransferRequest, outcome: Outcome): void {
     this.#deps.effects.send(to, { kind: "transfer-close", transfer, partition, outcome });
   }
+}
+
+function partitionsOf({ partition, partitions }: TransferRequest): readonly Partition[] {
+  return partitions ?? [partition];
+}
+
+/** A page in key order may have passed only the keys of other partitions. */
+function lastKeyOf({ scannedTo, entries }: Page): Key | undefined {
+  return scannedTo ?? entries.at(-1)?.key;
 }

@@ -4,6 +4,8 @@
  * fewest streams to this node. Anti-entropy fetches any missing keys afterwards, so a stream can
  * safely be interrupted, repeated or skipped.
  *
+ * If a source offers it, one stream in key order copies many partitions (key-order-groups.ts).
+ *
  * The store refuses a chunk that does not fit in the disk's spare space (base/disk-space.ts). No
  * stream then starts until that chunk fits, so the remaining space stays available for writes.
  */
@@ -14,6 +16,7 @@ import { maintenanceIntervalMs, peerPollIntervalMs } from "../../model/base/time
 import type { TransferMessage } from "../../protocol/messages.ts";
 import type { NodeContext, PendingRebuild, ReplicaStateView } from "../node-context.ts";
 import { type InboundResult, InboundTransfer } from "./inbound.ts";
+import { planGroups } from "./key-order-groups.ts";
 import { OutboundTransfers } from "./outbound.ts";
 import { TransferThrottle } from "./throttle.ts";
 import type { TransferTuning } from "./transfer-tuning.ts";
@@ -52,10 +55,16 @@ interface TransferTask {
   isStreamed: boolean;
   /** Earliest time to start or resume. */
   notBefore: Millis;
+  /** Set while the task may still join a group: the time until which it waits for the probes of other tasks. */
+  groupsUntil: Millis | undefined;
+  /** The task whose stream in key order copies this partition. It may be this task. */
+  leader: TransferTask | undefined;
 }
 
 /** Limit on concurrent checks of whether a partition must be streamed. */
 const probesMax = 8;
+/** Limit on the wait for the probes of other partitions, which may have no live source. */
+const groupingMsMax = 2_000;
 /** How often a node with paused transfers checks its free space. */
 const spaceCheckIntervalMs = 500;
 
@@ -107,7 +116,7 @@ export class Transfers {
 
   /** True while a transfer waits for disk space on this node. */
   get isPaused(): boolean {
-    return this.#tasks.values().some((task) => this.#isTaskPaused(task));
+    return this.#tasks.values().some((task) => this.#isTaskPaused(task.leader ?? task));
   }
 
   #isTaskPaused({ inbound, needsStream, isStreamed }: TransferTask): boolean {
@@ -151,9 +160,11 @@ export class Transfers {
       wanted.add(partition);
       if (!this.#tasks.has(partition)) this.#addTask(partition);
     }
-    for (const [partition, { inbound }] of this.#tasks) {
+    for (const [partition, task] of this.#tasks) {
       if (wanted.has(partition)) continue;
-      inbound.stop();
+      task.inbound.stop();
+      if (task.leader === task) this.#endGroup(task);
+      else task.leader?.inbound.group?.delete(partition);
       this.#tasks.delete(partition);
     }
   }
@@ -172,6 +183,8 @@ export class Transfers {
       refusedBy: new Map(),
       needsStream: false,
       isStreamed: false,
+      groupsUntil: undefined,
+      leader: undefined,
       notBefore: this.#now + this.#deps.tuning.startDelayMs,
     };
     this.#tasks.set(partition, task);
@@ -195,8 +208,10 @@ export class Transfers {
       if (inbound.source !== undefined) takeSlot(inbound.source, needsStream);
     }
     if (freeSlots.streams <= 0 && freeSlots.probes <= 0) return;
+    this.#formGroups(now);
     for (const task of this.#tasks.values()) {
-      const { inbound, needsStream, isStreamed, notBefore } = task;
+      const { inbound, needsStream, isStreamed, notBefore, groupsUntil, leader = task } = task;
+      if (groupsUntil !== undefined || leader !== task) continue;
       if (isStreamed || inbound.source !== undefined || now < notBefore) continue;
       if (freeSlots[needsStream ? "streams" : "probes"] <= 0 || this.#isTaskPaused(task)) continue;
       const source = this.#pickSource(now, task, streamsBySource);
@@ -207,16 +222,55 @@ export class Transfers {
     }
   }
 
+  /** Once the probes have ended, groups the tasks whose sources have offered key order. The others stream alone. */
+  #formGroups(now: Millis): void {
+    const tasks = [...this.#tasks.values()];
+    const waiting = tasks.filter(({ groupsUntil }) => groupsUntil !== undefined);
+    if (waiting.length === 0) return;
+    const isProbing = tasks.some(({ needsStream, isStreamed }) => !needsStream && !isStreamed);
+    if (isProbing && waiting.every(({ groupsUntil }) => now < groupsUntil!)) return;
+    for (const task of waiting) task.groupsUntil = undefined;
+    const { self, peers, tuning } = this.#deps;
+    const ring = this.#deps.ring();
+    const isLocal = (node: NodeId): boolean => ring.dcOf(node) === ring.dcOf(self);
+    const sourcesOf = (partition: Partition): NodeId[] => {
+      const live = ring.owners(partition).filter((one) => one !== self && peers.isUp(one, "disk"));
+      return live.some(isLocal) ? live.filter(isLocal) : live;
+    };
+    const partitions = waiting.map(({ inbound }) => inbound.partition);
+    for (const group of planGroups(partitions, sourcesOf, ring.state.owners, tuning.inboundMax)) {
+      const members = group.map((partition) => this.#tasks.get(partition)!);
+      for (const member of members) member.leader = members[0];
+      members[0]!.inbound.setGroup(new Set(group));
+    }
+  }
+
+  /** Returns the group's tasks, which are separate again. */
+  #endGroup({ inbound }: TransferTask): TransferTask[] {
+    const members = [...inbound.group!].map((partition) => this.#tasks.get(partition)!);
+    for (const member of members) member.leader = undefined;
+    inbound.setGroup(undefined);
+    return members;
+  }
+
   #pickSource(
     now: Millis,
-    { inbound, refusedBy }: TransferTask,
+    task: TransferTask,
     streamsBySource: ReadonlyMap<NodeId, number>,
   ): NodeId | undefined {
+    const { inbound, refusedBy } = task;
     const { self, peers } = this.#deps;
     const { partition } = inbound;
     const ring = this.#deps.ring();
     for (const [node, at] of refusedBy) if (now - at >= peerPollIntervalMs) refusedBy.delete(node);
-    const owners = ring.owners(partition).filter((node) => node !== self && !refusedBy.has(node));
+    let owners = ring.owners(partition).filter((node) => node !== self && !refusedBy.has(node));
+    if (inbound.group !== undefined) {
+      const group = [...inbound.group];
+      const ownsGroup = (node: NodeId) => group.every((one) => ring.owners(one).includes(node));
+      const sources = owners.filter((node) => peers.isUp(node, "disk") && ownsGroup(node));
+      if (sources.length > 0) owners = sources;
+      else this.#endGroup(task);
+    }
     const first = owners.length === 0 ? 0 : partition % owners.length;
     const localDc = ring.dcOf(self);
     let best: { readonly node: NodeId; readonly cost: number } | undefined;
@@ -240,21 +294,25 @@ export class Transfers {
     switch (end) {
       case "streamed":
       case "skipped":
-        task.isStreamed = true;
-        this.#deps.effects.notice({
-          kind: "streamed",
-          partition,
-          source,
-          keys: changedKeyCount,
-          bytes: receivedBytes,
-        });
+        // The first notice of a group has its totals.
+        for (const member of inbound.group ? this.#endGroup(task) : [task]) {
+          member.isStreamed = true;
+          const [keys, bytes] = member === task ? [changedKeyCount, receivedBytes] : [0, 0];
+          const { partition } = member.inbound;
+          this.#deps.effects.notice({ kind: "streamed", partition, source, keys, bytes });
+        }
         break;
       case "differs":
+        if (!task.needsStream && inbound.isOfferedKeyOrder) task.groupsUntil = now + groupingMsMax;
         task.needsStream = true;
         break;
       case "refused":
-        task.refusedBy.set(source, now);
-        task.isStreamed = owners.every((id) => id === this.#deps.self || task.refusedBy.has(id));
+        // The source may lack only one partition of a group.
+        if (inbound.group !== undefined) this.#endGroup(task);
+        else {
+          task.refusedBy.set(source, now);
+          task.isStreamed = owners.every((id) => id === this.#deps.self || task.refusedBy.has(id));
+        }
         break;
       case "timeout":
       case "busy":
@@ -274,9 +332,14 @@ export class Transfers {
   }
 
   #reportProgress(task: TransferTask): TransferReport {
-    const { inbound, needsStream, isStreamed } = task;
-    const idlePhase = this.#isTaskPaused(task) ? "paused" : "waiting";
-    const { partition, source, startedAt, receivedKeyCount: keysDone } = inbound;
+    const { leader = task } = task;
+    const { inbound, needsStream, isStreamed } = leader;
+    const idlePhase = this.#isTaskPaused(leader) ? "paused" : "waiting";
+    const { partition } = task.inbound;
+    const { source, startedAt } = inbound;
+    // The partitions of a group advance together, so each reports an equal share.
+    const shareOf = (total: number): number => Math.round(total / (inbound.group?.size ?? 1));
+    const keysDone = shareOf(inbound.receivedKeyCount);
     const fraction = isStreamed ? 1 : inbound.fractionDone;
     const tookMs = startedAt === undefined ? 0 : this.#now - startedAt;
     const isStreaming = needsStream && source !== undefined;
@@ -288,7 +351,7 @@ export class Transfers {
       phase: isStreamed ? "verifying" : isStreaming ? "streaming" : idlePhase,
       keysDone,
       keysTotal: hasEstimate ? Math.round(keysDone / fraction) : undefined,
-      bytesDone: inbound.receivedBytes,
+      bytesDone: shareOf(inbound.receivedBytes),
       startedAt,
       etaMs:
         hasEstimate && idlePhase !== "paused"

@@ -83,3 +83,10 @@ export interface BucketListing {
   /** False if a node did not report all of its buckets. */
   readonly complete: boolean;
 }
+
+/** The buckets that a scan of all buckets must read, in the order of their names. */
+export interface ScannedBuckets {
+  readonly buckets: readonly { readonly name: string; readonly isConsistent: boolean }[];
+  /** The read quorum with which a scan of one bucket reads every owner. */
+  readonly n: number;
+}

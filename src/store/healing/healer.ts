@@ -201,7 +201,7 @@ export class Healer {
       damagedTables: () => this.#damagedTables(),
       scrub: (action: ScrubAction) => this.#scrub(action),
     };
-    return Store.open({ ...options, healing });
+    return Store.open({ ...options, healing, isReadOnly: !this.#mayRepair });
   }
 
   #scheduleTick(ms: number): void {

@@ -15,11 +15,14 @@ import { applyWatermark, type GcWatermark } from "../../model/versions/gc-waterm
 import { withoutTtlRecords } from "../../model/versions/ttl-records.ts";
 import { type Entry, isEmpty, isExpired, noVersions } from "../../model/versions/versions.ts";
 import {
+  decodeIndexKey,
   type EngineKeyRange,
   encodeIndexKey,
   encodeRecordKey,
   indexPrefixOf,
+  kindIndex,
   rangeOfIndex,
+  rangeOfKind,
   rangeOfPartition,
   selfTarget,
 } from "../encoding/keyspace.ts";
@@ -177,6 +180,40 @@ export async function readFilteredPage(
     bytes,
   });
   return { kind: "entries", round, ...page };
+}
+
+/**
+ * Reads one page of the keys of several partitions, in key order, for a transfer. It omits the deleted keys
+ * that have no key entry.
+ */
+export async function readTransferPage(
+  context: StoreContext,
+  { after, limit, bytes }: StoreWorkOf<"list">,
+  partitions: readonly Partition[],
+): Promise<StoreOutcome> {
+  const { engine, index, watermarks, gcStats, unrefilledKeys } = context;
+  index.checkComplete();
+  for (const partition of partitions) unrefilledKeys?.checkListing(partition, "records");
+  const { gte, lt } = rangeOfKind(kindIndex);
+  const start = after === undefined ? { gte } : { gt: encodeIndexKey(after) };
+  const isWanted = memberTestOf(partitions, context.partitions);
+  const rounds = partitions.map((partition) => watermarks.get(partition).round);
+  const page = await readPage(context, {
+    scan: omitBlobValues(engine.scan({ ...start, lt, lowPriority: true })),
+    read: (key, entry) => (holdsRecord(entry) ? entry : findRecord(engine, key)),
+    keyOf: decodeIndexKey,
+    wantedPartitionOf: (key) => {
+      const partition = partitionOf(key, context.partitions);
+      return isWanted(partition) ? partition : undefined;
+    },
+    keysOnly: false,
+    limit,
+    bytes,
+  });
+  const counts = partitions.map((partition) => gcStats.get(partition));
+  const keyCount = counts.reduce((sum, one) => sum + one.keyCount - one.tombstoneCount, 0);
+  // The counts can be negative during the startup scan.
+  return { kind: "entries", round: 0, rounds, keyCount: Math.max(0, keyCount), ...page };
 }
 
 async function readPage(

@@ -110,8 +110,9 @@ export class StoreWriter {
 
   /** Like `replicate`, but the batch has one GC round, and fails as a whole if the store itself fails. */
   merge(work: StoreWorkOf<"merge">, done: OutcomeCallback): void {
-    const { entries, round, isRange, ...rules } = work;
-    const writes = entries.map(({ key, versions }) => ({ key, versions, round }));
+    const { entries, round, rounds, isRange, ...rules } = work;
+    const roundOf = (key: Key) => rounds?.get(partitionOf(key, this.#deps.partitions)) ?? round;
+    const writes = entries.map(({ key, versions }) => ({ key, versions, round: roundOf(key) }));
     const isAbsent = isRange ? findAbsentKeys(this.#deps, entries) : undefined;
     this.replicate({ ...rules, kind: "replicate", writes }, done, toMerged, isAbsent);
   }

@@ -46,7 +46,7 @@ import { findMismatchedKeys, findUnlistedKeys, findUnmovedKeys } from "./entry-m
 export interface KeyIndexDeps {
   readonly engine: Engine;
   readonly actors: ActorIndex;
-  usesKeyEntries(): boolean;
+  mayConvert(): boolean;
   /** Resolves with the keys whose records are malformed. */
   repairEntries(keys: readonly Key[]): Promise<readonly Key[]>;
   moveRecords(keys: readonly Key[]): Promise<void>;
@@ -130,6 +130,11 @@ export class KeyIndex {
     return this.state === "complete";
   }
 
+  /** True once every small record with a value is in its key entry. */
+  get isConverted(): boolean {
+    return this.#progress.stage === "converted";
+  }
+
   /** Throws unless a scan of the key entries finds every record. */
   checkComplete(): void {
     const { state } = this;
@@ -155,7 +160,7 @@ export class KeyIndex {
       () => this.state !== "complete",
       (isFirst) => this.#buildStep(isFirst),
     );
-    if (!this.#deps.usesKeyEntries()) return;
+    if (!this.#deps.mayConvert()) return;
     this.#converted ??= this.#built.then(() =>
       this.#runWhile(
         () => this.#progress.stage === "complete",

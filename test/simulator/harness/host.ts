@@ -254,6 +254,8 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     sleep: (ms: number) => engineClock.sleep(ms),
     idleSleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
+    // Two nodes in three offer transfers in key order, whatever their size.
+    keyOrderTransferBytesMin: host.id % 3 === 0 ? Number.POSITIVE_INFINITY : 0,
     changeLogBytes: deps.changeLogBytes,
     // Odd nodes treat every record as large, and keep its metadata on disk. Even nodes rewrite
     // every record, as release 0.3.0 does. Their Merkle trees must agree.

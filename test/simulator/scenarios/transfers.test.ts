@@ -1,7 +1,7 @@
 /** Ring changes cause no unnecessary Merkle tree rebuilds or transfers. */
 import { expect, test } from "vitest";
 import { MerkleTree } from "../../../src/core/anti-entropy/merkle.ts";
-import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
+import type { StoreOutcome, StoreWork, StoreWorkOf } from "../../../src/core/events.ts";
 import type { NodeId, Partition } from "../../../src/model/base/ids.ts";
 import { Ring } from "../../../src/model/ring/ring.ts";
 import { digestOf } from "../../../src/model/versions/digest.ts";
@@ -80,6 +80,28 @@ test("Merkle trees stay ready during a join and are correct afterwards", async (
     }
   }
   await convergedValues(cluster, keys);
+});
+
+test("a joining node gets its partitions in one scan of each source, and the tombstones afterwards", async () => {
+  const cluster = await startWithData(2, 63);
+  for (const key of keys.slice(0, 20)) await put(cluster, 1, key, undefined);
+  const lists: StoreWorkOf<"list">[] = [];
+  for (const node of [1, 2]) {
+    const store = cluster.storeOf(node);
+    const run = store.run.bind(store);
+    store.run = (work, done) => {
+      if (work.kind === "list") lists.push(work);
+      run(work, done);
+    };
+  }
+  await cluster.join(1);
+  expect(await cluster.runUntil(() => cluster.isStable)).toBe(true);
+  expect(lists.map((work) => work.partitions?.length)).toEqual([partitions / 2, partitions / 2]);
+  for (let partition = 0; partition < partitions; partition++)
+    expect(await recomputeRoot(cluster, 3, partition)).toEqual(
+      await recomputeRoot(cluster, 1, partition),
+    );
+  await convergedValues(cluster, keys.slice(20));
 });
 
 test("a leave transfers nothing if the other nodes already hold all partitions", async () => {

@@ -101,7 +101,10 @@ test("a header has every field of its record, and the lengths of the values", as
     const siblings = stored.siblings.map((one) => ({ ...one, value: one.value.map(() => 0) }));
     const header = encodeHeader(versions, actors, options);
     expect(header.length).toBeLessThan(100);
-    expect(decodeMetadata(header, actors)).toEqual({ ...record, versions: { ...stored, siblings } });
+    expect(decodeMetadata(header, actors)).toEqual({
+      ...record,
+      versions: { ...stored, siblings },
+    });
     expect(decodeRecord(header, actors).kind).toBe("invalid");
   }
 });

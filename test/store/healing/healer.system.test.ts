@@ -447,49 +447,52 @@ test("the damage log stays small, and covers every key that many blob files lost
 test.each([
   { value: "an overwritten value", listed: 2, reopens: 0 },
   { value: "a current value", listed: 1, reopens: 1 },
-])("damage to $value in a blob file rebuilds the key index $reopens times", async ({ listed, reopens }) => {
-  const disk = new MemoryDisk();
-  const { engine, healer, scrub, clock } = await open(disk);
-  const openStore = vi.spyOn(Store, "open");
-  await healer.open({
-    ...{ engine, partitions, newActor, onDataRemoved() {} },
-    scrub: { scrubBytesPerSecond: 0, scrubIntervalMs: 0 },
-    refillState: () => "done",
-  });
-  const store = healer as unknown as Store;
-  await runWork(store, {
-    kind: "save-meta",
-    name: "ring",
-    bytes: Uint8Array.of(protocolVersionMax),
-  });
-  await (await openStore.mock.results[0]!.value).ready();
-  const { context } = await writeDurably(store, keys[0]!, change("old".repeat(1_000)));
-  await writeDurably(store, keys[1]!, change("small"));
-  await engine.flush();
-  await runWork(store, { kind: "open-snapshot", handle: 1 });
-  if (reopens === 0) await writeDurably(store, keys[0]!, change("new"), { context });
-  const [path] = filesIn(disk, /\.blob$/);
-  disk.replace(path!, flip(disk.bytesOf(path!), 100));
-  await scrub();
-  expect(healer.repair.pending).toHaveLength(1);
-  const batch = vi.spyOn(engine, "batch");
-  await clock.runFor(1);
-  expect(healer.repair.pending).toEqual([]);
-  expect(openStore).toHaveBeenCalledTimes(1 + reopens);
-  const written = batch.mock.calls.flatMap(([writes]) => [...writes].map(({ key }) => key));
-  expect(written.some((key) => Buffer.from(key).includes("key-index"))).toBe(reopens > 0);
-  await (await openStore.mock.results.at(-1)!.value).ready();
-  const query = { bucket: "", range: keyRangeOf({}), reverse: false, keysOnly: true, limit: 10 };
-  const all = Array.from({ length: partitions }, (_, i) => i);
-  const work = { kind: "range", query, partitions: all, bytes: 1 << 20 } as const;
-  expect(await runWork(store, work)).toMatchObject({ entries: { length: listed } });
-  // The snapshot needed the damaged value.
-  const past = await runWork(store, { ...work, snapshot: 1 });
-  expect(past).toMatchObject({ code: "SNAPSHOT_UNAVAILABLE" });
-  openStore.mockRestore();
-  await healer.close();
-  await engine.close();
-});
+])(
+  "damage to $value in a blob file rebuilds the key index $reopens times",
+  async ({ listed, reopens }) => {
+    const disk = new MemoryDisk();
+    const { engine, healer, scrub, clock } = await open(disk);
+    const openStore = vi.spyOn(Store, "open");
+    await healer.open({
+      ...{ engine, partitions, newActor, onDataRemoved() {} },
+      scrub: { scrubBytesPerSecond: 0, scrubIntervalMs: 0 },
+      refillState: () => "done",
+    });
+    const store = healer as unknown as Store;
+    await runWork(store, {
+      kind: "save-meta",
+      name: "ring",
+      bytes: Uint8Array.of(protocolVersionMax),
+    });
+    await (await openStore.mock.results[0]!.value).ready();
+    const { context } = await writeDurably(store, keys[0]!, change("old".repeat(1_000)));
+    await writeDurably(store, keys[1]!, change("small"));
+    await engine.flush();
+    await runWork(store, { kind: "open-snapshot", handle: 1 });
+    if (reopens === 0) await writeDurably(store, keys[0]!, change("new"), { context });
+    const [path] = filesIn(disk, /\.blob$/);
+    disk.replace(path!, flip(disk.bytesOf(path!), 100));
+    await scrub();
+    expect(healer.repair.pending).toHaveLength(1);
+    const batch = vi.spyOn(engine, "batch");
+    await clock.runFor(1);
+    expect(healer.repair.pending).toEqual([]);
+    expect(openStore).toHaveBeenCalledTimes(1 + reopens);
+    const written = batch.mock.calls.flatMap(([writes]) => [...writes].map(({ key }) => key));
+    expect(written.some((key) => Buffer.from(key).includes("key-index"))).toBe(reopens > 0);
+    await (await openStore.mock.results.at(-1)!.value).ready();
+    const query = { bucket: "", range: keyRangeOf({}), reverse: false, keysOnly: true, limit: 10 };
+    const all = Array.from({ length: partitions }, (_, i) => i);
+    const work = { kind: "range", query, partitions: all, bytes: 1 << 20 } as const;
+    expect(await runWork(store, work)).toMatchObject({ entries: { length: listed } });
+    // The snapshot needed the damaged value.
+    const past = await runWork(store, { ...work, snapshot: 1 });
+    expect(past).toMatchObject({ code: "SNAPSHOT_UNAVAILABLE" });
+    openStore.mockRestore();
+    await healer.close();
+    await engine.close();
+  },
+);
 
 test("a full disk is not logged as a failed repair while no file is damaged", async () => {
   const disk = new MemoryDisk();

@@ -1,8 +1,10 @@
 /** The background task that moves the records of protocol 7 to their key entries. */
 import { expect, test, vi } from "vitest";
+import { EngineError } from "../../../native-free-engine/errors.ts";
 import { lastSpace } from "../../../native-free-engine/write/space-check.ts";
 import { rootQuery } from "../../../src/core/events.ts";
 import { keyRangeOf } from "../../../src/model/base/key-range.ts";
+import { seededRandom } from "../../../src/model/base/random.ts";
 import { encodeRing } from "../../../src/protocol/codec/ring.ts";
 import { storeBytesOf } from "../../../src/store/engine/store-bytes.ts";
 import type { StoreOptions } from "../../../src/store/store.ts";
@@ -27,6 +29,7 @@ import {
 const all = Array.from({ length: partitions }, (_, partition) => partition);
 const keysOf = (count: number) => Array.from({ length: count }, (_, i) => keyFrom(`key ${i}`));
 const [large, deleted] = [keyFrom("large"), keyFrom("deleted")];
+const seeded = seededRandom(1);
 const noPause = { sleep: async () => {} };
 
 /** Returns a store at protocol 7. */
@@ -58,7 +61,9 @@ async function contentOf({ store }: OpenStore): Promise<string> {
     ...all.map((partition) => runWork(store, rootQuery(partition))),
   ]);
   expect(outcomes.filter(({ kind }) => kind === "failed")).toEqual([]);
-  return JSON.stringify(outcomes, (_, value) => (value instanceof Uint8Array ? value.toHex() : value));
+  return JSON.stringify(outcomes, (_, value) =>
+    value instanceof Uint8Array ? value.toHex() : value,
+  );
 }
 
 async function countMoved({ engine }: OpenStore, count: number): Promise<number> {
@@ -80,6 +85,14 @@ test("small records move after the protocol switch, and a large one at its next 
   expect(await entriesOf(engine, large)).toBe("empty, record");
   await writeDurably(store, large, change("sibling"));
   expect(await entriesOf(engine, large)).toBe("record, header");
+  await closeStore(opened);
+});
+
+test("a read-only store converts nothing", async () => {
+  const opened = await openOld(20, { isReadOnly: true });
+  await switchProtocol(opened);
+  await opened.store.converted();
+  expect(await countMoved(opened, 20)).toBe(0);
   await closeStore(opened);
 });
 
@@ -113,9 +126,11 @@ test("a crash at any disk operation loses nothing, and the conversion then finis
   await closeStore(first);
   const options = { ...noPause, conversionStepBytes: 1 };
   const images: MemoryDisk[] = [];
+  const random = () => seeded.below(1_000) / 1_000;
   let isConverting = false;
   const disk: MemoryDisk = first.disk.clone(() => {
-    if (isConverting) images.push(...[0, 0.5, 1].map((survival) => disk.crash({ survival })));
+    if (isConverting)
+      images.push(...[0, 0.5, 1].map((survival) => disk.crash({ survival, random })));
   });
   const second = await openStore(disk, options);
   isConverting = true;
@@ -149,10 +164,12 @@ test.each(["low", "full"])("the conversion waits while the disk is %s", async (s
     return resumed.promise;
   };
   const opened = await openOld(300, { sleep });
-  const { store, engine, disk } = opened;
+  const { store, engine } = opened;
   const before = await contentOf(opened);
+  const batch = vi.spyOn(engine, "batch");
   const space = vi.spyOn(engine, lastSpace).mockImplementation(() => {
-    if (state === "full") disk.capacityBytes = 0;
+    if (state === "full")
+      batch.mockReturnValue(Promise.reject(new EngineError("DISK_FULL", "full")));
     return { freeBytes: 1, spareBytes: 1, isLow: state === "low" };
   });
   await switchProtocol(opened);
@@ -160,7 +177,7 @@ test.each(["low", "full"])("the conversion waits while the disk is %s", async (s
   expect(await countMoved(opened, 300)).toBe(0);
   expect(await contentOf(opened)).toBe(before);
   space.mockRestore();
-  disk.capacityBytes = Number.POSITIVE_INFINITY;
+  batch.mockRestore();
   resumed.resolve();
   await store.converted();
   expect(await countMoved(opened, 300)).toBe(300);
