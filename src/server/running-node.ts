@@ -102,6 +102,8 @@ export interface NodeServerDeps {
   readonly events: RecentEvents;
   readonly clock: NodeClock;
   readonly isInMemory: boolean;
+  /** False for a database that `open` has started without `listen`. */
+  readonly hasPort: boolean;
   /** The node's writes stay in memory, so it collects no garbage. */
   readonly isReadOnly: boolean;
   /** True for the node of `open` on a writable directory. */
@@ -162,6 +164,8 @@ export class NodeServer implements RunningNode {
             checkpoint: createCheckpointer(engine, checkpoints(), membership.identity.id),
             saveDiscarded: createDiscardedExporter(checkpoints(), membership.identity.id),
           }),
+      // A server keeps every header, because the stateless cursors of Redis's SCAN are tokens.
+      mayOmitHeaders: !deps.hasPort && settings.redis === undefined,
       scrub: settings,
       onDataRemoved: (partition) => server.#driver.onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),

@@ -197,6 +197,7 @@ async function start(
       events,
       clock,
       isInMemory,
+      hasPort,
       isReadOnly,
       reclaimsAtClose: local?.kind === "directory" && !isReadOnly,
       keepsProtocol: local?.keepsProtocol === true,

@@ -32,7 +32,7 @@ import { VectorPruner } from "../model/versions/vector-pruner.ts";
 import { decodeRing } from "../protocol/codec/ring.ts";
 import { ActorTable } from "./encoding/actor-table.ts";
 import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./encoding/keyspace.ts";
-import { type Layout, layoutOf } from "./encoding/placement.ts";
+import { type Layout, layoutOf, mayOmitHeaders } from "./encoding/placement.ts";
 import { ensureStoreFormat, ringWrites } from "./encoding/store-format.ts";
 import { scanBatches } from "./engine/scan-batches.ts";
 import { storeBytesOf } from "./engine/store-bytes.ts";
@@ -62,7 +62,7 @@ import { ExpiryHorizons } from "./state/expiry-horizons.ts";
 import { GcStatistics } from "./state/gc-statistics.ts";
 import { GcWatermarks } from "./state/gc-watermarks.ts";
 import { HintCounts } from "./state/hint-counts.ts";
-import { type IndexProgress, KeyIndex, loadProgress } from "./state/key-index.ts";
+import { type IndexProgress, KeyIndex, lacksHeadersWrite, listIndexedBuckets, loadLacksHeaders, loadProgress } from "./state/key-index.ts";
 import { MerkleTrees } from "./state/merkle-trees.ts";
 import { StoredLocks } from "./state/stored-locks.ts";
 import { SweptWatermarks } from "./state/swept-watermarks.ts";
@@ -86,6 +86,8 @@ export interface StoreOptions {
   readonly summaryStoreBytesMin?: number;
   /** GC leaves the causal metadata on a record with more bytes of values. Default: 256. */
   readonly rewrittenValueBytesMax?: number;
+  /** Lets a sole member store less, at the cost of a background task before it can list keys in token order. */
+  readonly mayOmitHeaders?: boolean;
   /** If true, the engine keeps its writes in memory, so the store converts no record. */
   readonly isReadOnly?: boolean;
   /** The conversion of old records frees their space each time it has moved this many bytes. Default: 64 MiB. */
@@ -161,6 +163,8 @@ export class Store {
   /** Set by a failed write, which the trees and counts may include although the engine does not. */
   #hasFailedWrite = false;
   readonly #onFatal: (error: unknown) => void;
+  /** False for good once something has needed the headers. */
+  #mayOmitHeaders: boolean;
   #hasFailed = false;
   #isClosed = false;
 
@@ -180,9 +184,10 @@ export class Store {
     const ring = saved && decodeRing(saved);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
     const layout = layoutOf(ring, options.vectorEntriesMax !== undefined);
-    const progress = await loadProgress(engine);
-    const store = new Store(options, actors, watermarks, horizons, layout, progress);
+    const index = { progress: await loadProgress(engine), lacksHeaders: await loadLacksHeaders(engine) };
+    const store = new Store(options, actors, watermarks, horizons, layout, index);
     store.#ring = ring;
+    await store.#followLayout(layout);
     return store;
   }
 
@@ -192,12 +197,13 @@ export class Store {
     watermarks: GcWatermarks,
     horizons: ExpiryHorizons,
     layout: Layout,
-    progress: IndexProgress,
+    index: { readonly progress: IndexProgress; readonly lacksHeaders: boolean },
   ) {
     const { engine, partitions, newActor, vectorEntriesMax } = options;
     const { onDamage = () => {}, onFatal = () => {} } = options;
     assert(Number.isInteger(Math.log2(partitions)), "partition count must be a power of two");
     this.#onFatal = onFatal;
+    this.#mayOmitHeaders = options.mayOmitHeaders === true && !options.isReadOnly;
     this.#healing = options.healing;
     this.#outcomes = new OutcomeQueue(options.healing?.onCorruption);
     this.#compaction = new ManualCompaction(engine);
@@ -217,10 +223,12 @@ export class Store {
       gcStats: new GcStatistics(partitions),
       hints: new HintCounts(options.hintBytesMax ?? hintBytesMaxDefault, partitions),
       locks: new StoredLocks(),
-      index: new KeyIndex(progress, {
+      index: new KeyIndex(index.progress, index.lacksHeaders, {
         engine,
         actors,
-        mayConvert: () => this.#records.layout.usesKeyEntries && !options.isReadOnly,
+        isReadOnly: options.isReadOnly === true,
+        usesKeyEntries: () => this.#records.layout.usesKeyEntries,
+        stopOmittingHeaders: () => this.#stopOmittingHeaders(),
         repairEntries: (keys) => this.#writer.repairEntries(keys),
         moveRecords: (keys) => this.#writer.moveRecords(keys),
         sleep: options.sleep,
@@ -488,6 +496,7 @@ export class Store {
   }
 
   async #runAsync(work: Exclude<StoreWork, { kind: CallbackWorkKind }>): Promise<StoreOutcome> {
+    const { index } = this.#context;
     switch (work.kind) {
       case "store-hints":
         await this.#writer.storeHints(work);
@@ -528,11 +537,13 @@ export class Store {
       case "checkpoint":
         return this.#checkpoints.write(work);
       case "leaf":
+        if (index.lacksHeaders) await index.waitForTokenEntries();
         return this.#pageReader.readLeafDigests(work);
       case "by-token":
         return this.#pageReader.readByToken(work);
       case "list": {
         if (work.partitions) return readTransferPage(this.#context, work, work.partitions);
+        if (work.isAwaited && index.lacksHeaders) await index.waitForTokenEntries();
         const page =
           work.filter === undefined
             ? await this.#pageReader.readPartitionPage(work)
@@ -639,10 +650,16 @@ export class Store {
     };
   }
 
-  #listBuckets({ partitions, now }: StoreWorkOf<"list-buckets">): StoreOutcome {
-    const { gcStats, trees } = this.#context;
+  async #listBuckets({ partitions, now }: StoreWorkOf<"list-buckets">): Promise<StoreOutcome> {
+    const { engine, index, gcStats, trees } = this.#context;
     const complete =
       !gcStats.buckets.hasOverflowed && partitions.every((one) => trees.isComplete(one));
+    // Without a complete list, a scan of all buckets would need the headers.
+    if (!complete && index.lacksHeaders && index.isIdle) {
+      const all = await listIndexedBuckets(engine);
+      const names = all.filter((name) => name !== "");
+      return { kind: "buckets", names, hasDefault: all.includes(""), complete: true };
+    }
     const hasDefault = gcStats.buckets.totals(partitions, now).some(({ name }) => name === "");
     return { kind: "buckets", names: gcStats.buckets.names(partitions, now), hasDefault, complete };
   }
@@ -668,11 +685,35 @@ export class Store {
     const [ring, { engine, horizons }] = [decodeRing(bytes), this.#context];
     // A new member copies the records after this save, and so gets every expiry that a read has reported.
     horizons.mayAdvance = false;
+    const layout = layoutOf(ring, this.#records.layout.keepTimes);
+    if (layout.unindexedDeletes !== "all") this.#stopOmittingHeaders();
     await engine.batch(ringWrites(bytes), options);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
     this.#ring = ring;
-    this.#records.layout = layoutOf(ring, this.#records.layout.keepTimes);
-    this.#context.index.start();
+    await this.#followLayout(layout);
+  }
+
+  /** Call with the layout of the saved ring. */
+  async #followLayout(layout: Layout): Promise<void> {
+    const { engine, index } = this.#context;
+    const wantsOmission = (): boolean => this.#mayOmitHeaders && mayOmitHeaders(layout);
+    this.#records.layout = { ...layout, omitsHeaders: wantsOmission() && index.lacksHeaders };
+    index.start();
+    if (!wantsOmission()) return index.addHeaders();
+    if (index.lacksHeaders) return;
+    try {
+      await engine.batch([lacksHeadersWrite], { sync: false, useReservedSpace: true });
+    } catch (error) {
+      return this.#reportIfFatal(error);
+    }
+    index.lacksHeaders = true;
+    // Another ring may have been saved meanwhile.
+    await this.#followLayout(this.#records.layout);
+  }
+
+  #stopOmittingHeaders(): void {
+    this.#mayOmitHeaders = false;
+    this.#records.layout = { ...this.#records.layout, omitsHeaders: false };
   }
 
   /** Deletes a partition's data. Stops early if the partition is assigned to this node again. */

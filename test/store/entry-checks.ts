@@ -16,6 +16,7 @@ import {
 import {
   decodeMetadata,
   holdsHeader,
+  holdsHeaderlessRecord,
   holdsRecord,
   valueBytesOf,
 } from "../../src/store/encoding/record.ts";
@@ -39,7 +40,10 @@ export async function findEntryMismatches(engine: Engine): Promise<string[]> {
     const id = encodeRecordKey(key, selfTarget).toHex();
     const header = headers.get(id);
     headers.delete(id);
-    if (header === undefined) found.push(`${nameOf(key)} has no header`);
+    if (holdsHeaderlessRecord(entry)) {
+      if (await engine.has(encodeRecordKey(key, selfTarget), { snapshot }))
+        found.push(`${nameOf(key)} has a token entry beside a record without a header`);
+    } else if (header === undefined) found.push(`${nameOf(key)} has no header`);
     else if (!describesSameRecord(header, entry, actors))
       found.push(`${nameOf(key)} has the header of another record`);
   }

@@ -8,6 +8,7 @@ import type { StoreOutcome } from "../../src/core/events.ts";
 import type { NodeId } from "../../src/model/base/ids.ts";
 import { type Key, keyOf } from "../../src/model/base/key.ts";
 import { protocolVersionMax } from "../../src/model/base/protocol-version.ts";
+import { ballotOf } from "../../src/model/versions/ballots.ts";
 import {
   applyWrite,
   type CausalContext,
@@ -40,26 +41,33 @@ export interface OpenStore {
   readonly store: Store;
 }
 
-interface OpenStoreOptions extends Partial<StoreOptions> {
+/** The ring of a new directory. By default, it has three members and the newest protocol. */
+interface FirstRing {
+  readonly protocol?: number | undefined;
+  readonly memberCount?: number | undefined;
+}
+
+interface OpenStoreOptions extends Partial<StoreOptions>, FirstRing {
   readonly durability?: Durability;
-  /** The protocol of a new directory's ring. Default: the newest. */
-  readonly protocol?: number;
 }
 
 export async function openStore(
   disk = new MemoryDisk(),
-  { durability, protocol, ...options }: OpenStoreOptions = {},
+  { durability, protocol, memberCount, ...options }: OpenStoreOptions = {},
 ): Promise<OpenStore> {
   const engine = await openEngineOn(disk, durability);
-  await saveFirstRing(engine, protocol);
+  await saveFirstRing(engine, { protocol, memberCount });
   const store = await Store.open({ engine, partitions, newActor, ...options });
   return { disk, engine, store };
 }
 
 /** Saves a ring in a new database, as a node does before it opens its store. That sets the store version. */
-export async function saveFirstRing(engine: Engine, protocol = protocolVersionMax): Promise<void> {
+export async function saveFirstRing(
+  engine: Engine,
+  { protocol = protocolVersionMax, memberCount = 3 }: FirstRing = {},
+): Promise<void> {
   if ((await detectStoreFormat(engine)).kind !== "empty") return;
-  const ring = { ...ringOf(membersOf(3), partitions), protocol };
+  const ring = { ...ringOf(membersOf(memberCount), partitions), protocol };
   await engine.batch(ringWrites(encodeRing(ring)), { sync: true });
 }
 
@@ -152,4 +160,12 @@ export function change(text: string | undefined, overrides: Partial<Change> = {}
 /** Returns the versions of a write that another node coordinated. */
 export function remoteWrite(text: string | undefined, seen: Versions = noVersions): Versions {
   return applyWrite(seen, seen, { actor: newActor(), counter: 1 }, change(text)).versions;
+}
+
+/** Returns the record of a consistent key. An undefined `text` makes it a tombstone. */
+export function consistentWrite(text: string | undefined, counter: number, expiresAt = 0): Versions {
+  const [dot, time] = [{ actor: ballotOf(1, 1), counter }, 1_700_000_000_000 + counter];
+  if (text === undefined) return { ...noVersions, vector: [{ ...dot, time }] };
+  const value = new TextEncoder().encode(text);
+  return { ...noVersions, siblings: [{ dot, operation: undefined, time, expiresAt, value }] };
 }

@@ -12,8 +12,8 @@ import { allBucketsPages, bucketPages, type ScanSpec } from "./scan-pages.ts";
 import { runAdmin } from "./snapshot.ts";
 
 export async function* everyBucketPages(deps: ClientDeps, scan: ScanSpec): Pages {
-  const listed = scan.limit > 0 ? await listBuckets(deps, scan) : null;
-  if (listed === null) return yield* allBucketsPages(deps, scan);
+  const listed = scan.limit > 0 ? await listBuckets(deps, scan) : undefined;
+  if (listed?.buckets === undefined) return yield* allBucketsPages(deps, scan);
   const r = scan.allOwners ? listed.n : scan.r;
   const bucketScan = scan.namesOnly ? { ...scan, keysOnly: true, limit: 1 } : scan;
   for (const { name, isConsistent } of listed.buckets) {
@@ -22,12 +22,12 @@ export async function* everyBucketPages(deps: ClientDeps, scan: ScanSpec): Pages
   }
 }
 
-async function listBuckets(deps: ClientDeps, scan: ScanSpec): Promise<ScannedBuckets | null> {
+async function listBuckets(deps: ClientDeps, scan: ScanSpec): Promise<ScannedBuckets | undefined> {
   try {
     return JSON.parse(await runAdmin(deps, "scanned-buckets", {}, scan));
   } catch (error) {
     // A node of release 0.7.0 lacks the command. The scan in token order reports any lasting error.
-    if (isClusterError(error)) return null;
+    if (isClusterError(error)) return undefined;
     throw error;
   }
 }

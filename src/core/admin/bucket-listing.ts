@@ -71,17 +71,17 @@ export function buildBucketListing(
 }
 
 /**
- * Returns null if a scan of all buckets must use token order: if a node has not reported all its buckets, if
+ * Returns no buckets if a scan of all buckets must use token order: if a node has not reported all its buckets, if
  * no read quorum covers the owners of every data centre, or if the records are still stored in that order.
  */
 export function scannedBucketsOf(
   state: RingState,
   reports: ReadonlyMap<NodeId, BucketsReport>,
-): ScannedBuckets | null {
+): ScannedBuckets {
   const { buckets, complete } = buildBucketListing(state, { ask: "buckets" }, reports);
   const members = new Set(currentMemberIds(state));
   const dcs = new Set(state.members.flatMap(({ id, dc }) => (members.has(id) ? dc : [])));
-  if (!complete || dcs.size > 1 || !supports(state, keyOrderedRecords)) return null;
+  if (!complete || dcs.size > 1 || !supports(state, keyOrderedRecords)) return { n: state.n };
   const named = buckets
     .filter(({ hasData }) => hasData)
     .map(({ name, consistent }) => ({ name, isConsistent: consistent === true }));

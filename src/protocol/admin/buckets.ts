@@ -86,7 +86,8 @@ export interface BucketListing {
 
 /** The buckets that a scan of all buckets must read, in the order of their names. */
 export interface ScannedBuckets {
-  readonly buckets: readonly { readonly name: string; readonly isConsistent: boolean }[];
+  /** Absent if the scan must read the partitions in token order instead. */
+  readonly buckets?: readonly { readonly name: string; readonly isConsistent: boolean }[];
   /** The read quorum with which a scan of one bucket reads every owner. */
   readonly n: number;
 }

@@ -11,6 +11,9 @@
  * the token entries in order, and read no value. A tombstone has no key entry, because each scan of a queue
  * would otherwise pass all the keys that were deleted before.
  *
+ * A local database needs no token order until it gets a peer. It therefore omits the token entry of a small
+ * consistent record that tombstone GC need not visit, and stores no tombstone of that kind (`omitsHeaders`).
+ *
  * Each row of the table is valid for a record with a value, and engine/read-record.ts finds it in either entry.
  */
 
@@ -20,15 +23,15 @@ import { ClusterError } from "../../errors.ts";
 import type { Key } from "../../model/base/key.ts";
 import { keyOrderedRecords, supports } from "../../model/ring/features.ts";
 import { isSoleMember, type RingState } from "../../model/ring/ring-state.ts";
-import { stampOf } from "../../model/versions/ballots.ts";
+import { isBallot, stampOf } from "../../model/versions/ballots.ts";
+import { hasCausalMetadata } from "../../model/versions/gc-watermark.ts";
 import { lockSiblingOf } from "../../model/versions/locks.ts";
 import { hasOnlyTtlRecords, holdsValue } from "../../model/versions/sibling.ts";
 import { isEmpty, type Versions } from "../../model/versions/versions.ts";
 import type { ActorIndex } from "./actor-table.ts";
-import { encodeIndexKey, encodeRecordKey, selfTarget } from "./keyspace.ts";
 import { encodeHeader, encodeKeyEntry, encodeRecord } from "./record.ts";
 
-/** The settings that decide how records are stored. All but `keepTimes` follow the saved ring. */
+/** The settings that decide how records are stored. */
 export interface Layout {
   /** Whether to store a time with each version vector entry, so truncation can drop the oldest. */
   readonly keepTimes: boolean;
@@ -39,6 +42,8 @@ export interface Layout {
    * member, and otherwise those of `ordinary` keys.
    */
   readonly unindexedDeletes: "none" | "ordinary" | "all";
+  /** Set only on a sole member, and only while the key index knows of it (`KeyIndex.lacksHeaders`). */
+  readonly omitsHeaders: boolean;
 }
 
 /** The values of a key's entries. An undefined entry is deleted. */
@@ -49,14 +54,22 @@ export interface PlacedRecord {
   readonly recordBytes: number;
 }
 
+/** With its metadata, such a value stays below the 1,024 bytes from which the engine uses a blob file. */
+const headerlessValueBytesMax = 900;
 const noBytes = new Uint8Array(0);
 const removed: PlacedRecord = { keyEntry: undefined, tokenEntry: undefined, recordBytes: 0 };
 
 export function layoutOf(ring: RingState | undefined, keepTimes: boolean): Layout {
-  if (ring === undefined) return { keepTimes, usesKeyEntries: false, unindexedDeletes: "none" };
+  const fixed = { keepTimes, omitsHeaders: false };
+  if (ring === undefined) return { ...fixed, usesKeyEntries: false, unindexedDeletes: "none" };
   const isSole = ring.members.some(({ id }) => isSoleMember(ring, id));
   const usesKeyEntries = supports(ring, keyOrderedRecords);
-  return { keepTimes, usesKeyEntries, unindexedDeletes: isSole ? "all" : "ordinary" };
+  return { ...fixed, usesKeyEntries, unindexedDeletes: isSole ? "all" : "ordinary" };
+}
+
+/** Whether the ring allows `omitsHeaders`. */
+export function mayOmitHeaders({ usesKeyEntries, unindexedDeletes }: Layout): boolean {
+  return usesKeyEntries && unindexedDeletes === "all";
 }
 
 /**
@@ -71,10 +84,11 @@ export function placeRecord(
 ): PlacedRecord {
   if (layout.usesKeyEntries && belongsInKeyEntry(versions)) {
     const options = encodeOptionsFor(versions, layout);
-    const keyEntry = encodeKeyEntry(versions, actors, options);
+    const hasHeader = !layout.omitsHeaders || needsHeader(versions);
+    const keyEntry = encodeKeyEntry(versions, actors, options, hasHeader);
     // A record of exactly the engine's limit has no room for the marker.
     if (keyEntry.length <= valueBytesMax) {
-      const tokenEntry = encodeHeader(versions, actors, options);
+      const tokenEntry = hasHeader ? encodeHeader(versions, actors, options) : undefined;
       return { keyEntry, tokenEntry, recordBytes: keyEntry.length - 1 };
     }
   }
@@ -95,12 +109,19 @@ export function placeByToken(versions: Versions, actors: ActorIndex, layout: Lay
   );
 }
 
-/** Returns the writes of both entries. The next encoding of a key overwrites their keys. */
-export function entryWritesOf(key: Key, { keyEntry, tokenEntry }: PlacedRecord): BatchOperation[] {
-  return [
-    entryWrite(encodeRecordKey(key, selfTarget), tokenEntry),
-    entryWrite(encodeIndexKey(key), keyEntry),
-  ];
+/** A sole member has no replica that could bring back the deleted value. */
+export function omitsTombstone(versions: Versions, { omitsHeaders }: Layout): boolean {
+  const { siblings, vector, dots, operations, receipts } = versions;
+  if (!omitsHeaders || siblings.length > 0 || receipts !== undefined) return false;
+  return vector.length === 1 && dots.length + operations.length === 0 && isBallot(vector[0]!.actor);
+}
+
+/** Sweeps find their records through the token entries, and a listing of keys reads a large record's header. */
+function needsHeader(versions: Versions): boolean {
+  const { siblings, receipts } = versions;
+  const { dot, expiresAt, value } = siblings[0]!;
+  if (siblings.length > 1 || receipts !== undefined || !isBallot(dot.actor)) return true;
+  return expiresAt !== 0 || value.length > headerlessValueBytesMax || hasCausalMetadata(versions);
 }
 
 export function entryWrite(key: Uint8Array, value: Uint8Array | undefined): BatchOperation {

@@ -21,6 +21,7 @@
  * An entry (placement.ts) may start with a marker, which no record starts with:
  *
  *   key entry    1, record
+ *   key entry    3, record; the key has no token entry
  *   token entry  2, the record's header: the record with each value replaced by its length
  */
 import { valueBytesMax } from "../../../native-free-engine/base/limits.ts";
@@ -63,6 +64,7 @@ interface EncodeOptions {
 
 export const recordMarker = 1;
 export const headerMarker = 2;
+const headerlessMarker = 3;
 
 const headerTagMask = 0xc0;
 /** The only sibling has the mark `followsExpiry`. With the tag, the mark takes no space. */
@@ -128,8 +130,9 @@ export function encodeKeyEntry(
   versions: Versions,
   actors: ActorIndex,
   options: EncodeOptions,
+  hasHeader = true,
 ): Uint8Array {
-  return encode(versions, actors, options, recordMarker);
+  return encode(versions, actors, options, hasHeader ? recordMarker : headerlessMarker);
 }
 
 /** Encodes a record's header, with its marker. Only the next call of this function overwrites the result. */
@@ -141,8 +144,17 @@ export function encodeHeader(
   return encode(versions, actors, options, headerMarker);
 }
 
+/** Whether a key entry that starts with this byte holds a record. */
+export function isRecordMarker(byte: number | undefined): boolean {
+  return byte === recordMarker || byte === headerlessMarker;
+}
+
+export function holdsHeaderlessRecord(keyEntry: Uint8Array | undefined): boolean {
+  return keyEntry !== undefined && keyEntry.length > 0 && keyEntry[0] === headerlessMarker;
+}
+
 export function holdsRecord(keyEntry: Uint8Array | undefined): boolean {
-  return keyEntry !== undefined && keyEntry.length > 0 && keyEntry[0] === recordMarker;
+  return keyEntry !== undefined && keyEntry.length > 0 && isRecordMarker(keyEntry[0]);
 }
 
 export function holdsHeader(tokenEntry: Uint8Array | undefined): boolean {
@@ -154,7 +166,7 @@ export function holdsHeader(tokenEntry: Uint8Array | undefined): boolean {
  * with empty values. The entry of a small row starts with a zero byte instead, and is ignored.
  */
 export function holdsOldHeader(keyEntry: Uint8Array): boolean {
-  return keyEntry.length > 0 && keyEntry[0]! > headerMarker;
+  return keyEntry.length > 0 && keyEntry[0]! > headerlessMarker;
 }
 
 function encode(
@@ -219,7 +231,7 @@ export function decodeRecord(
   return decode(
     bytes,
     actors,
-    bytes[start] === recordMarker && start < end ? start + 1 : start,
+    start < end && isRecordMarker(bytes[start]) ? start + 1 : start,
     end,
   );
 }

@@ -7,7 +7,7 @@
  *
  *   key entry  token entry  result
  *   lost       header       the error
- *   lost       none         absent
+ *   lost       none         absent, unless the token is listed as lost (healing/lost-records.ts)
  *   empty      lost         the error
  *   none       lost         absent, because at most a tombstone was lost
  *   lost       lost         the error
@@ -26,7 +26,7 @@ import {
 import type { NodeId } from "../../model/base/ids.ts";
 import { hasOwnToken, type Key } from "../../model/base/key.ts";
 import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspace.ts";
-import { headerMarker, holdsOldHeader, recordMarker } from "../encoding/record.ts";
+import { headerMarker, holdsOldHeader, isRecordMarker } from "../encoding/record.ts";
 
 /** A promise only if the read waits for a slow disk, or the key may be lost. */
 export type Read<T> = T | undefined | Promise<T | undefined>;
@@ -38,7 +38,7 @@ export type Read<T> = T | undefined | Promise<T | undefined>;
 export function borrowRecord(engine: Engine, key: Key, snapshot?: Snapshot): Read<ByteRange> {
   const entry = borrow(engine, encodeIndexKey(key), snapshot);
   if (entry instanceof Promise) return finishRead(engine, key, entry, snapshot);
-  if (startsWith(entry, recordMarker)) return entry;
+  if (isRecordMarker(firstByteOf(entry))) return entry;
   return readTokenEntry(engine, key, snapshot, entry !== undefined, undefined);
 }
 
@@ -90,7 +90,7 @@ async function finishRead(
       if (!(error instanceof LostKeysError)) throw error;
       loss = error;
     }
-    if (startsWith(entry, recordMarker)) return entry;
+    if (isRecordMarker(firstByteOf(entry))) return entry;
     const record = readTokenEntry(engine, key, snapshot, entry !== undefined, loss);
     if (record instanceof Promise) return await record;
     return record && { bytes: copyOf(record)!, at: 0, length: record.length };
@@ -125,14 +125,14 @@ function recordInTokenEntry(
   hasKeyEntry: boolean,
   keyEntryLoss: LostKeysError | undefined,
 ): Read<ByteRange> {
-  if (entry === undefined) return hasKeyEntry ? checkNotLost(engine, key) : undefined;
-  if (!startsWith(entry, headerMarker)) return entry;
+  if (entry === undefined) return hasKeyEntry || keyEntryLoss ? checkNotLost(engine, key) : undefined;
+  if (firstByteOf(entry) !== headerMarker) return entry;
   if (keyEntryLoss !== undefined) throw keyEntryLoss;
   return checkNotLost(engine, key);
 }
 
 /**
- * Call for a key that has an entry but no record. A point read takes a deleted entry as proof that nothing
+ * Call for a key that has or had an entry, but no record. A point read takes a deleted entry as proof that nothing
  * is lost, but a quarantine and a rebuild of the index delete the entries of lost records. A scan still fails.
  */
 async function checkNotLost(engine: Engine, key: Key): Promise<undefined> {
@@ -151,8 +151,8 @@ function borrow(engine: Engine, engineKey: Uint8Array, snapshot?: Snapshot): Rea
   }
 }
 
-function startsWith(entry: ByteRange | undefined, marker: number): boolean {
-  return entry !== undefined && entry.length > 0 && entry.bytes[entry.at] === marker;
+function firstByteOf(entry: ByteRange | undefined): number | undefined {
+  return entry === undefined || entry.length === 0 ? undefined : entry.bytes[entry.at];
 }
 
 function copyOf(range: ByteRange | undefined): Uint8Array | undefined {

@@ -38,7 +38,7 @@ import { decodeRing } from "../../protocol/codec/ring.ts";
 import { kindData, metaKey } from "../encoding/keyspace.ts";
 import { layoutOf } from "../encoding/placement.ts";
 import type { OutcomeCallback } from "../outcomes.ts";
-import { invalidateKeyIndex, isIndexComplete } from "../state/key-index.ts";
+import { invalidateKeyIndex, isIndexComplete, lacksHeaders } from "../state/key-index.ts";
 import { Store, type StoreOptions } from "../store.ts";
 import {
   affectedPartitions,
@@ -425,7 +425,7 @@ export class Healer {
     let lostKeys: readonly LostKeys[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
       const sole = this.#soleCopies();
-      const search = { engine, sole, pause: () => this.repair.pause() };
+      const search = { engine, sole, lacksHeaders: lacksHeaders(this.repair), pause: () => this.repair.pause() };
       const { usesKeyEntries } = layoutOf(this.#savedRing(), false);
       const split = splitLosses(
         usesKeyEntries ? await findLostRecords(search, losses) : losses,
@@ -435,7 +435,8 @@ export class Healer {
       const unrefillable = new Set(filesOf(lostKeys));
       const keepsIndex = sole.isIndexComplete && !losses.some(losesKeyEntries);
       // Each lost record keeps one of its two entries, unless both kinds have losses.
-      const isIndexed = keepsIndex || (sole.isIndexComplete && !losses.some(losesTokenEntries));
+      const hasAllHeaders = sole.isIndexComplete && !search.lacksHeaders;
+      const isIndexed = keepsIndex || (hasAllHeaders && !losses.some(losesTokenEntries));
       const entries = toDamageEntries(split.refillable)
         .filter(({ file, tokens }) => tokens.length > 0 || !unrefillable.has(file))
         .map((entry) => ({ ...entry, isIndexed }));

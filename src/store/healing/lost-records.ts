@@ -6,9 +6,10 @@
  * - A range of token entries loses no value if each of its keys has its record in the key entry.
  *
  * Both searches scan the other kind of entry, before the quarantine removes anything. If that scan meets
- * damage too, they assume the worst.
+ * damage too, or some records have no header, they assume that any token is affected.
  */
 import { compare } from "../../../native-free-engine/base/bytes.ts";
+import { parseFileName } from "../../../native-free-engine/base/file-names.ts";
 import { isFileDamage } from "../../../native-free-engine/errors.ts";
 import type { Engine, Pair } from "../../../native-free-engine/index.ts";
 import {
@@ -33,6 +34,8 @@ import { complement, dataKeyAt, intersect, type SoleCopies } from "./sole-copies
 interface LossSearch {
   readonly engine: Engine;
   readonly sole: SoleCopies;
+  /** True if small records may have no header. */
+  readonly lacksHeaders: boolean;
   /** Is called between batches, and rejects to cancel the search. */
   pause(): Promise<void>;
 }
@@ -77,10 +80,14 @@ async function withTokensOfLostKeys(
   search: LossSearch,
   losses: readonly TableLoss[],
 ): Promise<readonly TableLoss[]> {
-  const slices = search.sole.isIndexComplete ? await findSlices(search, losses) : undefined;
+  // A record in a blob file always has a header.
+  const mayLackHeader = ({ file }: TableLoss): boolean =>
+    !search.sole.isIndexComplete || (search.lacksHeaders && parseFileName(file).kind !== "blob");
+  const searched = losses.filter((loss) => losesKeyEntries(loss) && !mayLackHeader(loss));
+  const slices = searched.length > 0 ? await findSlices(search, searched) : undefined;
   return losses.map((loss) => {
     if (!losesKeyEntries(loss)) return loss;
-    const added = slices === undefined ? [dataRange] : rangesOfSlices(slices.get(loss) ?? []);
+    const added = slices === undefined || mayLackHeader(loss) ? [dataRange] : rangesOfSlices(slices.get(loss) ?? []);
     const { filter } = loss.ranges[0]!;
     return { ...loss, ranges: [...added.map((range) => ({ ...range, filter })), ...loss.ranges] };
   });

@@ -5,11 +5,12 @@
  *
  * The scan reads the token entries, and so no values. During a rebuild of the key index, a header may be
  * missing, out of date or without its record. The scan then counts the records of the key entries instead.
+ * It also reads the key entries for the records that a local database has stored without a header.
  */
 
 import { isFileDamage, isTransientError } from "../../../native-free-engine/errors.ts";
 import { isEngineError, type Pair, type Snapshot } from "../../../native-free-engine/index.ts";
-import { LostKeysError } from "../../../native-free-engine/online-repair.ts";
+import { LostKeysError, omitBlobValues } from "../../../native-free-engine/online-repair.ts";
 import type { Partition } from "../../model/base/ids.ts";
 import { hasOwnToken, type Key, partitionOf } from "../../model/base/key.ts";
 import { digestOf } from "../../model/versions/digest.ts";
@@ -29,7 +30,7 @@ import {
   rangeOfKind,
   rangeOfPartition,
 } from "../encoding/keyspace.ts";
-import { holdsHeader, holdsRecord } from "../encoding/record.ts";
+import { holdsHeader, holdsHeaderlessRecord, holdsRecord } from "../encoding/record.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
 
@@ -61,6 +62,7 @@ export class StartupScan {
   readonly #swept: readonly GcWatermark[];
   /** False if the snapshot precedes the end of a rebuild of the key index. */
   readonly #trustsHeaders: boolean;
+  readonly #lacksHeaders: boolean;
   readonly #urgent = new Set<Partition>();
   /** The time at which the reads so far are within the rate limit. */
   #nextReadAt = 0;
@@ -78,6 +80,7 @@ export class StartupScan {
     this.#deps = deps;
     this.#snapshot = deps.engine.snapshot();
     this.#trustsHeaders = deps.index.state !== "rebuilding";
+    this.#lacksHeaders = deps.index.lacksHeaders;
     this.#remaining = new Set(Array.from({ length: deps.partitions }, (_, partition) => partition));
     this.#swept = [...this.#remaining].map((partition) => deps.swept.get(partition));
     for (const partition of this.#remaining) deps.gcStats.buckets.beginScan(partition);
@@ -122,7 +125,7 @@ export class StartupScan {
 
   async #buildTrees(): Promise<void> {
     const { trees, gcStats, onScanned } = this.#deps;
-    if (!this.#trustsHeaders) await this.#countKeyEntries();
+    if (!this.#trustsHeaders || this.#lacksHeaders) await this.#countKeyEntries();
     while (!this.#isStopped) {
       const queue = this.#urgent.size > 0 ? this.#urgent : this.#remaining;
       const [partition] = queue;
@@ -142,11 +145,14 @@ export class StartupScan {
   /** Also waits for the rebuild, because anti-entropy and GC read the token entries once a tree is complete. */
   async #countKeyEntries(): Promise<void> {
     const { partitions, trees, index, onDamage } = this.#deps;
+    const isCounted = this.#trustsHeaders ? holdsHeaderlessRecord : holdsRecord;
+    const count = ([indexKey, entry]: Pair): undefined =>
+      isCounted(entry) ? this.#count(decodeIndexKey(indexKey), entry) : undefined;
     try {
-      await this.#scanRange(rangeOfKind(kindIndex), ([indexKey, entry]) => {
-        if (holdsRecord(entry)) this.#count(decodeIndexKey(indexKey), entry);
-      });
-      await index.waitForTokenEntries();
+      await this.#scanRange(rangeOfKind(kindIndex), count, this.#trustsHeaders);
+      if (this.#trustsHeaders) return;
+      await index.built();
+      index.checkComplete();
     } catch (error) {
       for (let partition = 0; partition < partitions; partition++) trees.markDamaged(partition);
       if (isFileDamage(error) && !(error instanceof LostKeysError)) onDamage(undefined, error);
@@ -196,12 +202,14 @@ export class StartupScan {
   async #scanRange(
     range: EngineKeyRange,
     onPair: (pair: Pair) => Promise<void> | undefined,
+    omitsBlobs = false,
   ): Promise<void> {
     let last: Uint8Array | undefined;
     while (!this.#isStopped) {
       const rest = last === undefined ? range : { gt: last, lt: range.lt };
       try {
         const scan = this.#deps.engine.scan({ ...rest, snapshot: this.#snapshot });
+        if (omitsBlobs) omitBlobValues(scan);
         for await (const pairs of scanBatches(scan, scanBatchSize)) {
           for (const pair of pairs) {
             const read = onPair(pair);

@@ -8,8 +8,10 @@ import type { BatchOperation, Engine } from "../../../native-free-engine/index.t
 import { allVotesLostRecord, voteRecoveryRecordName } from "../../core/consensus/vote-recovery.ts";
 import { ownIncarnationsRecordName } from "../../core/peers/incarnations.ts";
 import { replicaStateRecordName } from "../../core/rebalance/replica-state.ts";
+import { decodeRing } from "../../protocol/codec/ring.ts";
 import { metaKey } from "../encoding/keyspace.ts";
-import { invalidateKeyIndex } from "../state/key-index.ts";
+import { layoutOf } from "../encoding/placement.ts";
+import { invalidateKeyIndex, lacksHeadersWrite } from "../state/key-index.ts";
 
 export async function markIncomplete(engine: Engine): Promise<void> {
   const writes: BatchOperation[] = [
@@ -17,6 +19,9 @@ export async function markIncomplete(engine: Engine): Promise<void> {
     { type: "del", key: metaKey(ownIncarnationsRecordName) },
     { type: "put", key: metaKey(voteRecoveryRecordName), value: allVotesLostRecord },
   ];
+  // A salvage may have lost the record that says whether some headers are missing.
+  const ring = await engine.get(metaKey("ring"));
+  if (layoutOf(ring && decodeRing(ring), false).usesKeyEntries) writes.push(lacksHeadersWrite);
   await invalidateKeyIndex(engine);
   await engine.batch(writes, { sync: true });
 }

@@ -27,7 +27,7 @@ import type { ViewListing, ViewQuery, VisitEntry } from "../../model/base/local-
 import { lockSiblingOf, storedValueOf } from "../../model/versions/locks.ts";
 import type { Entry, Versions } from "../../model/versions/versions.ts";
 import { indexPrefixOf, rangeOfIndex } from "../encoding/keyspace.ts";
-import { holdsLastingValue, recordMarker } from "../encoding/record.ts";
+import { holdsLastingValue, isRecordMarker } from "../encoding/record.ts";
 import { areMostlyTombstones } from "../listings/tombstone-share.ts";
 import type { View } from "./view.ts";
 
@@ -246,7 +246,7 @@ export class Listing implements ViewListing, Disposable {
   ): Promise<void> | undefined {
     if (length === 0) return this.#find(cursor);
     // The entry is a header or a copy from before release 0.8.0.
-    if (bytes[at] !== recordMarker)
+    if (!isRecordMarker(bytes[at]))
       return this.#find(cursor, this.#keysOnly ? copyRangeForCaller(bytes, at, length) : undefined);
     // Saves a listing of keys the decoding of most records.
     if (this.#keysOnly && holdsLastingValue(bytes, at, at + length, this.view.deps.actors)) {

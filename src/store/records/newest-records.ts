@@ -13,7 +13,7 @@ import type { Millis } from "../../model/base/ids.ts";
 import { type Key, partitionOf } from "../../model/base/key.ts";
 import { type Ballot, highestBallotIn, isRestamped } from "../../model/versions/ballots.ts";
 import { applyWatermark } from "../../model/versions/gc-watermark.ts";
-import { type Entry, noVersions, type Versions } from "../../model/versions/versions.ts";
+import { type Entry, isEmpty, noVersions, type Versions } from "../../model/versions/versions.ts";
 import type { Commit } from "../../protocol/local-calls.ts";
 import type { ActorTable } from "../encoding/actor-table.ts";
 import { metaKey, selfTarget } from "../encoding/keyspace.ts";
@@ -122,7 +122,12 @@ export class NewestRecords {
   versionsOf({ key, state }: CachedRecord, wallTime: Millis): Versions {
     const { watermarks, horizons, partitions } = this.#deps;
     const watermark = watermarks.effectiveAt(partitionOf(key, partitions), wallTime);
-    return applyWatermark(horizons.reveal(horizons.apply(state.versions), wallTime), watermark);
+    const revealed = horizons.reveal(horizons.apply(state.versions), wallTime);
+    const versions = applyWatermark(revealed, watermark);
+    const { recentDeletes } = this.#deps.records;
+    if (recentDeletes === undefined || !isEmpty(versions)) return versions;
+    recentDeletes.add(key, state.versions);
+    return recentDeletes.tombstoneOf(key);
   }
 
   /** See `ExpiryHorizons.reveal`. */

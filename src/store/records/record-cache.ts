@@ -18,6 +18,7 @@ export interface RecordState {
   /** The record's encoded size, or 0 if the record is absent. */
   readonly bytes: number;
   readonly isInKeyEntry: boolean;
+  readonly hasTokenEntry: boolean;
 }
 
 export const absentRecord: RecordState = {
@@ -25,6 +26,7 @@ export const absentRecord: RecordState = {
   digest: undefined,
   bytes: 0,
   isInKeyEntry: false,
+  hasTokenEntry: false,
 };
 
 /** A write that the engine has not confirmed, with what is needed to undo it. */
@@ -50,6 +52,8 @@ export interface CachedRecord {
   /** A read that waits for a slow disk, or the error of a read. */
   load: Promise<void> | { readonly error: unknown } | undefined;
   lastWrite: RecordWrite | undefined;
+  /** True if the key had a token entry before any write since it was cached. That write may fail. */
+  hadTokenEntry: boolean;
   pinCount: number;
   /** The next record with the same `key.low`. */
   next: CachedRecord | undefined;
@@ -85,6 +89,7 @@ export class RecordCache {
       state: absentRecord,
       load: undefined,
       lastWrite: undefined,
+      hadTokenEntry: false,
       pinCount: 1,
       next: undefined,
     };

@@ -48,7 +48,7 @@ import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspac
 import {
   encodeOptionsFor,
   entryWrite,
-  entryWritesOf,
+  omitsTombstone,
   type Layout,
   leavesIndex,
   type PlacedRecord,
@@ -60,12 +60,14 @@ import {
   decodeMetadata,
   decodeRecord,
   encodeHeader,
+  holdsHeaderlessRecord,
   holdsRecord,
   valueBytesOf,
 } from "../encoding/record.ts";
 import { findAnyRecord, findRecord } from "../engine/read-record.ts";
 import { isFatal } from "../outcomes.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
+import { RecentDeletes } from "../state/recent-deletes.ts";
 import type { StoreContext } from "../store-context.ts";
 import { AtomicWrite } from "./atomic-write.ts";
 import { PendingCommit } from "./pending-writes.ts";
@@ -109,6 +111,8 @@ export class RecordStore {
   readonly unmerged = new UnmergedRecords();
   /** Follows the saved ring. */
   layout: Layout;
+  /** Exists from the first delete with `omitsHeaders`. */
+  recentDeletes: RecentDeletes | undefined;
   readonly #deps: RecordStoreDeps;
   #lastCommit: PendingCommit | undefined;
   /** Takes the place of the engine during `writeAtomically`. */
@@ -125,7 +129,7 @@ export class RecordStore {
         const versions = this.#strip(key, target, this.decode(bytes));
         const isInKeyEntry = holdsRecord(bytes);
         const recordBytes = isInKeyEntry ? bytes.length - 1 : bytes.length;
-        return { versions, digest: digestOf(versions), bytes: recordBytes, isInKeyEntry };
+        return { versions, digest: digestOf(versions), bytes: recordBytes, isInKeyEntry, hasTokenEntry: !holdsHeaderlessRecord(bytes) };
       },
     });
   }
@@ -194,31 +198,32 @@ export class RecordStore {
   write(cached: CachedRecord, next: Versions, cause: WriteCause = "update"): void {
     const { key, state: before, lastWrite: previous } = cached;
     const versions = this.#strip(key, cached.target, next);
-    const isRemoval = isEmpty(versions);
-    const placed = this.#place(cached, versions);
+    const isOmitted = cached.ownsKeyEntry && omitsTombstone(versions, this.layout);
+    const stored = isOmitted ? noVersions : versions;
+    const isRemoval = isEmpty(stored);
+    const placed = this.#place(cached, stored);
     const usesReserve = this.#mayUseReserve(cause, before, versions, placed.recordBytes);
     // On a full disk, refuse the write before the cache has its value. A later delete would build on
     // the cached record, and could store that value in the space that is reserved for deletes.
     if (!usesReserve && !isRemoval) checkSpaceForPut(this.#deps.engine);
     const isIndexed = placed.keyEntry !== undefined;
     if (cached.target === selfTarget) this.#deps.expiredRanges.onWrite(key, isIndexed);
-    const writes = cached.ownsKeyEntry
-      ? entryWritesOf(key, placed)
-      : [entryWrite(encodeRecordKey(key, cached.target), placed.tokenEntry)];
-    const commit = this.#send(
-      writes,
-      isRemoval ? undefined : writeOptionsFor(versions, usesReserve),
-    );
+    const options = isEmpty(versions) ? undefined : writeOptionsFor(versions, usesReserve);
+    const commit = this.#send(this.#entryWritesOf(cached, placed), options);
+    if (isOmitted) this.recentDeletes ??= new RecentDeletes();
+    if (versions.siblings.length === 0)
+      this.recentDeletes?.add(key, isEmpty(versions) ? before.versions : versions);
     if (!isIndexed && stampOf(versions) !== undefined) this.#trackDelete(commit);
     // The key entry that an older release wrote for a copy under a wrong token outlasts that record.
     const keepsKeyEntry = isIndexed || (cached.target === selfTarget && !cached.ownsKeyEntry);
     if (keepsKeyEntry && hasOnlyTtlRecords(versions.siblings))
       this.#deps.liveKeys.invalidate(key.bucket);
     this.#applyChange(cached, {
-      versions,
+      versions: stored,
       digest: isRemoval ? undefined : digestOf(versions),
       bytes: placed.recordBytes,
       isInKeyEntry: holdsRecord(placed.keyEntry),
+      hasTokenEntry: placed.tokenEntry !== undefined,
     });
     if (previous !== undefined) previous.hasSuccessor = true;
     // Watchers are told only about writes that change what a read returns.
@@ -274,11 +279,13 @@ export class RecordStore {
    * without a record becomes an empty key entry, which shows that the key is lost (unrefilled-keys.ts).
    * Call only from `WriteBatch.apply`, and only without a pending write, which replaces both entries.
    */
-  repairEntries({ key, state: { versions, digest, isInKeyEntry } }: CachedRecord): Promise<void> {
+  repairEntries({ key, state }: CachedRecord): Promise<void> {
+    const { versions, digest, isInKeyEntry, hasTokenEntry } = state;
     const { actors, liveKeys } = this.#deps;
     const tokenKey = encodeRecordKey(key, selfTarget);
     if (isInKeyEntry) {
-      const header = encodeHeader(versions, actors, encodeOptionsFor(versions, this.layout));
+      const options = encodeOptionsFor(versions, this.layout);
+      const header = hasTokenEntry ? encodeHeader(versions, actors, options) : undefined;
       return this.#send([entryWrite(tokenKey, header)], undefined).promise;
     }
     const isLost = digest === undefined;
@@ -368,6 +375,19 @@ export class RecordStore {
   #stripState({ key, target }: CachedRecord, state: RecordState): RecordState {
     const versions = this.#strip(key, target, state.versions);
     return versions === state.versions ? state : { ...state, versions, digest: digestOf(versions) };
+  }
+
+  /** The next encoding of a key overwrites the keys of the returned writes. */
+  #entryWritesOf(cached: CachedRecord, { keyEntry, tokenEntry }: PlacedRecord): BatchOperation[] {
+    const { key, target, ownsKeyEntry } = cached;
+    if (!ownsKeyEntry) return [entryWrite(encodeRecordKey(key, target), tokenEntry)];
+    const writes = [entryWrite(encodeIndexKey(key), keyEntry)];
+    cached.hadTokenEntry ||= cached.state.hasTokenEntry;
+    // During a rebuild, a key may have the header of a lost record.
+    const mayHaveTokenEntry = cached.hadTokenEntry || this.#deps.index.state === "rebuilding";
+    if (tokenEntry !== undefined || mayHaveTokenEntry)
+      writes.push(entryWrite(encodeRecordKey(key, selfTarget), tokenEntry));
+    return writes;
   }
 
   #place({ key, ownsKeyEntry }: CachedRecord, versions: Versions): PlacedRecord {

@@ -209,12 +209,12 @@ export class StoreWriter {
     );
   }
 
-  /** Moves the records of `keys` from their token entries to their key entries. */
+  /** Moves the records of `keys` from their token entries to their key entries, or adds their headers. */
   moveRecords(keys: readonly Key[]): Promise<void> {
     const items = keys.map((key) => ({ key }));
     return this.#changeAll(items, (_index, [record]) => {
-      const { versions, isInKeyEntry } = record!.state;
-      if (!isInKeyEntry && belongsInKeyEntry(versions))
+      const { versions, isInKeyEntry, hasTokenEntry } = record!.state;
+      if (isInKeyEntry ? !hasTokenEntry : belongsInKeyEntry(versions))
         this.#deps.records.write(record!, versions, "move");
     });
   }

@@ -1,6 +1,6 @@
 /**
- * Finds the keys whose two entries need a write: because they disagree, or because the record is still in its
- * token entry. Each function examines one batch of entries. The result may be out of date, so the writer
+ * Finds the keys whose two entries need a write: because they disagree, because the record is still in its
+ * token entry, or because it has no header. Each function examines one batch of entries. The result may be out of date, so the writer
  * decides again from the current record (`RecordStore.repairEntries`).
  *
  * Entries disagree only after a quarantine, a salvage or the return of a file, which change single entries.
@@ -26,6 +26,7 @@ import {
   decodeMetadata,
   decodeRecord,
   holdsHeader,
+  holdsHeaderlessRecord,
   holdsRecord,
   valueBytesOf,
 } from "../encoding/record.ts";
@@ -70,10 +71,7 @@ export async function findMismatchedKeys(
     for (const [indexKey, keyEntry] of pairs) {
       const key = decodeIndexKey(indexKey);
       const tokenEntry = await engine.get(encodeRecordKey(key, selfTarget), { snapshot });
-      const agrees = holdsRecord(keyEntry)
-        ? isHeaderOf(tokenEntry, keyEntry, actors)
-        : keyEntry.length === 0 && !holdsHeader(tokenEntry);
-      if (!agrees) keys.push(key);
+      if (!agree(keyEntry, tokenEntry, actors)) keys.push(key);
     }
     return { keys, last: pairs.at(-1)?.[0] };
   } finally {
@@ -99,6 +97,23 @@ export async function findUnmovedKeys(
     bytes += engineKey.length + entry.length;
   }
   return { keys, last: pairs.at(-1)?.[0], bytes };
+}
+
+/** Returns the keys of the records that have no header. */
+export async function findHeaderlessKeys(
+  engine: Engine,
+  after: Uint8Array,
+): Promise<FoundKeys & { readonly bytes: number }> {
+  const pairs = await readBatch(engine, kindIndex, after, "inline");
+  const found = pairs.filter(([, entry]) => holdsHeaderlessRecord(entry));
+  const bytes = found.reduce((sum, [indexKey, entry]) => sum + indexKey.length + entry.length, 0);
+  return { keys: found.map(([indexKey]) => decodeIndexKey(indexKey)), last: pairs.at(-1)?.[0], bytes };
+}
+
+function agree(keyEntry: Uint8Array, tokenEntry: Uint8Array | undefined, actors: ActorIndex): boolean {
+  if (holdsHeaderlessRecord(keyEntry)) return tokenEntry === undefined;
+  if (holdsRecord(keyEntry)) return isHeaderOf(tokenEntry, keyEntry, actors);
+  return keyEntry.length === 0 && !holdsHeader(tokenEntry);
 }
 
 /** Also true for a malformed record, which has no header. The startup scan reports it. */

@@ -6,6 +6,8 @@
  * - A rebuild makes each key's entries agree again, after a quarantine, a salvage or a restore. Until it ends,
  *   a scan of either kind of entry may miss a record. Point reads are correct throughout.
  * - The conversion moves old records to their key entries, after the switch to cluster protocol 8.
+ * - A local database omits most headers. A task adds them once something needs token order, such as a first
+ *   peer. The metadata record `headerless` exists from before the first such write until that task has ended.
  *
  * Each task writes a key while its other writes are held, and saves its progress afterwards. A crash only
  * repeats work.
@@ -15,6 +17,7 @@
  * The index may also have entries of deleted keys, and entries without a record, which readers skip.
  */
 
+import { prefixEnd } from "../../../native-free-engine/base/bytes.ts";
 import { clearTimeout, setTimeout } from "../../../native-free-engine/base/real-timers.ts";
 import { isFileDamage } from "../../../native-free-engine/errors.ts";
 import {
@@ -33,6 +36,7 @@ import { ClusterError } from "../../errors.ts";
 import type { Key } from "../../model/base/key.ts";
 import type { ActorIndex } from "../encoding/actor-table.ts";
 import {
+  decodeIndexKey,
   encodeIndexKey,
   indexPrefixOf,
   kindData,
@@ -41,12 +45,16 @@ import {
   rangeOfKind,
 } from "../encoding/keyspace.ts";
 import { entryWrite } from "../encoding/placement.ts";
-import { findMismatchedKeys, findUnlistedKeys, findUnmovedKeys } from "./entry-mismatches.ts";
+import { type FoundKeys, findHeaderlessKeys, findMismatchedKeys, findUnlistedKeys, findUnmovedKeys } from "./entry-mismatches.ts";
 
 export interface KeyIndexDeps {
   readonly engine: Engine;
   readonly actors: ActorIndex;
-  mayConvert(): boolean;
+  /** If true, the engine keeps its writes in memory, so no record is moved. */
+  readonly isReadOnly: boolean;
+  usesKeyEntries(): boolean;
+  /** Must make all later writes store headers. */
+  stopOmittingHeaders(): void;
   /** Resolves with the keys whose records are malformed. */
   repairEntries(keys: readonly Key[]): Promise<readonly Key[]>;
   moveRecords(keys: readonly Key[]): Promise<void>;
@@ -67,16 +75,35 @@ export interface IndexProgress {
   readonly last: Uint8Array;
 }
 
+/** The bytes that a task has moved since its last compaction, and the engine key at which that ended. */
+interface MovedRange {
+  bytes: number;
+  after: Uint8Array;
+}
+
 const progressKey = metaKey("key-index");
+const headerlessKey = metaKey("headerless");
 const progressOptions = { useReservedSpace: true };
 const retryMs = 1_000;
-/** The conversion pauses after each batch that moves records, to leave the event loop and the disk to requests. */
-const conversionPauseMs = 2;
+/** A task pauses after each batch that moves records, to leave the event loop and the disk to requests. */
+const movePauseMs = 2;
 const compactedBytesMinDefault = 64 << 20;
 const noBytes = new Uint8Array(0);
 
 export async function loadProgress(engine: Engine): Promise<IndexProgress> {
   return decodeProgress(await engine.get(progressKey));
+}
+
+export function loadLacksHeaders(engine: Engine): Promise<boolean> {
+  return engine.has(headerlessKey);
+}
+
+/** Must precede the first write without a header in the WAL. */
+export const lacksHeadersWrite: BatchOperation = entryWrite(headerlessKey, noBytes);
+
+/** Like `loadLacksHeaders`, but also works while a damaged file awaits quarantine. */
+export function lacksHeaders(repair: TableRepair): boolean {
+  return repair.readMetadata(headerlessKey) !== undefined;
 }
 
 function decodeProgress(record: Uint8Array | undefined): IndexProgress {
@@ -98,12 +125,26 @@ export async function isBucketUnused(engine: Engine, bucket: string): Promise<bo
   return (await scan.nextMany(1).finally(() => scan.close())).length === 0;
 }
 
+/** Returns the names of the buckets that have a key entry, with one seek for each. */
+export async function listIndexedBuckets(engine: Engine): Promise<string[]> {
+  const names: string[] = [];
+  await using scan = engine.scan({ ...rangeOfKind(kindIndex), values: false });
+  for (let [pair] = await scan.nextMany(1); pair !== undefined; [pair] = await scan.nextMany(1)) {
+    const { bucket } = decodeIndexKey(pair[0]);
+    names.push(bucket);
+    scan.seek(prefixEnd(indexPrefixOf(bucket))!);
+  }
+  return names;
+}
+
 /** Also works while a damaged file that holds the progress record awaits quarantine. */
 export function isIndexComplete(repair: TableRepair): boolean {
   return stateOf(decodeProgress(repair.readMetadata(progressKey))) === "complete";
 }
 
 export class KeyIndex {
+  /** True if some records may have no token entry. */
+  lacksHeaders: boolean;
   readonly #deps: KeyIndexDeps;
   #progress: IndexProgress;
   /** Set if the build has stopped at lost records. It resumes when their loss is accepted. */
@@ -111,13 +152,13 @@ export class KeyIndex {
   #isStopped = false;
   #built: Promise<void> | undefined;
   #converted: Promise<void> | undefined;
-  /** Ends the current wait for a timer or a compaction. */
-  #interrupt: (() => void) | undefined;
-  /** The bytes that the conversion has moved since its last compaction, and the engine key at which that ended. */
-  #moved = { bytes: 0, after: rangeOfKind(kindData).gte };
+  #headersAdded: Promise<void> | undefined;
+  /** End the current waits for a timer or a compaction. */
+  readonly #interrupts = new Set<() => void>();
 
-  constructor(progress: IndexProgress, deps: KeyIndexDeps) {
+  constructor(progress: IndexProgress, lacksHeaders: boolean, deps: KeyIndexDeps) {
     this.#progress = progress;
+    this.lacksHeaders = lacksHeaders;
     this.#deps = deps;
   }
 
@@ -143,15 +184,43 @@ export class KeyIndex {
     throw this.#lostKeysError ?? new ClusterError(code, `the node is ${state} its key index`);
   }
 
-  /** Throws unless a scan of the token entries finds every record. */
+  /** Throws unless a scan of the token entries finds every record. Starts to add missing headers. */
   checkTokenEntries(): void {
     if (this.state === "rebuilding") this.checkComplete();
+    if (!this.lacksHeaders) return;
+    this.addHeaders();
+    const message = this.#deps.isReadOnly
+      ? "a read-only database cannot list its keys in hash order; scan each bucket instead"
+      : "the node is indexing its keys by hash; retry later";
+    throw this.#lostKeysError ?? new ClusterError("NOT_READY", message);
   }
 
-  /** Returns a promise while `checkTokenEntries` would throw. It rejects if the rebuild stops. */
+  /** Returns a promise while `checkTokenEntries` would throw. It rejects if a task stops. */
   waitForTokenEntries(): Promise<void> | undefined {
-    if (this.state !== "rebuilding") return undefined;
-    return this.built().then(() => this.checkTokenEntries());
+    if (this.state !== "rebuilding" && !this.lacksHeaders) return undefined;
+    this.addHeaders();
+    return (this.#headersAdded ?? this.built()).then(() => this.checkTokenEntries());
+  }
+
+  /** Starts to add the missing headers. After a restart, the task passes all key entries again. */
+  addHeaders(): void {
+    const { engine, isReadOnly, stopOmittingHeaders } = this.#deps;
+    if (!this.lacksHeaders || isReadOnly || this.#headersAdded !== undefined) return;
+    stopOmittingHeaders();
+    const moved = { bytes: 0, after: rangeOfKind(kindIndex).gte };
+    let after: Uint8Array = noBytes;
+    const step = async (isFirst: boolean): Promise<void> => {
+      // The first write waits for the earlier writes without headers, so that the scans see them.
+      if (isFirst) return engine.batch([lacksHeadersWrite], progressOptions);
+      const found = await findHeaderlessKeys(engine, after);
+      if (!(await this.#move(found, moved))) return;
+      if (found.last !== undefined) after = found.last;
+      else {
+        await engine.delete(headerlessKey, { sync: true });
+        this.lacksHeaders = false;
+      }
+    };
+    this.#headersAdded = this.built().then(() => this.#runWhile(() => this.lacksHeaders, step));
   }
 
   /** Starts the tasks that are left. Call again when the layout changes. */
@@ -160,11 +229,12 @@ export class KeyIndex {
       () => this.state !== "complete",
       (isFirst) => this.#buildStep(isFirst),
     );
-    if (!this.#deps.mayConvert()) return;
+    if (!this.#deps.usesKeyEntries() || this.#deps.isReadOnly) return;
+    const moved = { bytes: 0, after: rangeOfKind(kindData).gte };
     this.#converted ??= this.#built.then(() =>
       this.#runWhile(
         () => this.#progress.stage === "complete",
-        () => this.#convertStep(),
+        () => this.#convertStep(moved),
       ),
     );
   }
@@ -174,15 +244,16 @@ export class KeyIndex {
     await this.#built;
   }
 
-  /** Resolves when the conversion has finished or stopped, or cannot start yet. Never rejects. */
+  /** Resolves when all tasks that have started have finished or stopped. Never rejects. */
   async converted(): Promise<void> {
     await this.#built;
     await this.#converted;
+    await this.#headersAdded;
   }
 
   stop(): Promise<void> {
     this.#isStopped = true;
-    this.#interrupt?.();
+    for (const interrupt of this.#interrupts) interrupt();
     return this.converted();
   }
 
@@ -224,30 +295,35 @@ export class KeyIndex {
     await this.#save(passed ? { stage, last: passed } : { stage: "complete", last: noBytes });
   }
 
+  /** Moves the next records in token order. */
+  async #convertStep(moved: MovedRange): Promise<void> {
+    const found = await findUnmovedKeys(this.#deps.engine, this.#deps.actors, this.#progress.last);
+    if (!(await this.#move(found, moved))) return;
+    const { last } = found;
+    await this.#save(last ? { stage: "complete", last } : { stage: "converted", last: noBytes });
+  }
+
   /**
-   * Moves the next records in token order. The old copy of a moved record takes space until a compaction
-   * reaches it. The copies form one range of token entries, so compacting that range bounds the extra space.
+   * Writes the records again, or returns false if disk space is low. The old copy of a record takes space until
+   * a compaction reaches it. The copies form one range of entries, so compacting that range bounds the extra space.
    */
-  async #convertStep(): Promise<void> {
-    const {
-      engine,
-      actors,
-      moveRecords,
-      compactedBytesMin = compactedBytesMinDefault,
-    } = this.#deps;
-    const { keys, last, bytes } = await findUnmovedKeys(engine, actors, this.#progress.last);
-    if (keys.length > 0 && diskSpaceOf(engine)?.isLow) {
+  async #move({ keys, last, bytes }: FoundKeys & { bytes: number }, moved: MovedRange): Promise<boolean> {
+    const { engine, moveRecords, compactedBytesMin = compactedBytesMinDefault } = this.#deps;
+    if (keys.length === 0) return true;
+    if (diskSpaceOf(engine)?.isLow) {
       reclaimIfLow(engine);
-      return this.#pause(retryMs);
+      await this.#pause(retryMs);
+      return false;
     }
     await moveRecords(keys);
-    await this.#save(last ? { stage: "complete", last } : { stage: "converted", last: noBytes });
-    this.#moved.bytes += bytes;
-    if (last !== undefined && this.#moved.bytes >= compactedBytesMin) {
-      const range = { gte: this.#moved.after, lte: last };
-      this.#moved = { bytes: 0, after: last };
-      if (!this.#isStopped) await this.#untilStopped(engine.compact(range));
-    } else if (keys.length > 0) await this.#pause(conversionPauseMs);
+    moved.bytes += bytes;
+    if (moved.bytes < compactedBytesMin || this.#isStopped) await this.#pause(movePauseMs);
+    else {
+      const range = { gte: moved.after, lte: last };
+      Object.assign(moved, { bytes: 0, after: last });
+      await this.#untilStopped(engine.compact(range));
+    }
+    return true;
   }
 
   /** The progress of the conversion needs no sync, because no reader depends on it. */
@@ -269,8 +345,8 @@ export class KeyIndex {
 
   #untilStopped(wait: Promise<void>): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#interrupt = resolve;
-      wait.then(resolve, reject);
+      this.#interrupts.add(resolve);
+      void wait.then(resolve, reject).finally(() => this.#interrupts.delete(resolve));
     });
   }
 }

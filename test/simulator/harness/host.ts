@@ -254,6 +254,8 @@ export async function openIncarnation(host: Host, deps: IncarnationDeps): Promis
     sleep: (ms: number) => engineClock.sleep(ms),
     idleSleep: (ms: number) => engineClock.sleep(ms),
     summaryStoreBytesMin: 0,
+    // A sole member's directory is used by `open`, and in every third run by a server.
+    mayOmitHeaders: deps.incarnation % 3 !== 2,
     // Two nodes in three offer transfers in key order, whatever their size.
     keyOrderTransferBytesMin: host.id % 3 === 0 ? Number.POSITIVE_INFINITY : 0,
     changeLogBytes: deps.changeLogBytes,

@@ -41,7 +41,7 @@ const clock = { now: () => now, elapsed: () => 0 };
 async function open(disk: MemoryDisk, options: Partial<StoreOptions> = {}, protocol?: number) {
   const engine = await openEngineOn(disk);
   await engine.put(metaKey("node"), "identity");
-  await saveFirstRing(engine, protocol);
+  await saveFirstRing(engine, { protocol });
   const scan = vi.spyOn(engine, "scan");
   const defaults = { engine, partitions, newActor, clock, summaryStoreBytesMin: 0 };
   const store = await Store.open({ ...defaults, ...options });

@@ -1,0 +1,34 @@
+/**
+ * Stands in for the tombstones that a sole member does not store (encoding/placement.ts). Redis's `WATCH` and
+ * a transaction use a tombstone's stamp to see that an absent key has changed. The check for late writes uses
+ * its time.
+ *
+ * The table has a fixed number of slots, each with the newest delete of all the keys that hash to it. So the
+ * stamp of an absent key changes with each of its deletes, and sometimes with that of another key. The check
+ * then fails although it could have passed, which is safe.
+ */
+
+import type { Key } from "../../model/base/key.ts";
+import { stampOf } from "../../model/versions/ballots.ts";
+import { compareDots, noVersions, type Versions } from "../../model/versions/versions.ts";
+
+const slotCount = 16_384;
+
+export class RecentDeletes {
+  readonly #tombstones = new Array<Versions | undefined>(slotCount).fill(undefined);
+
+  /** Call with a key's tombstone, and with the last record of a key that tombstone GC removes. */
+  add(key: Key, record: Versions): void {
+    const stamp = stampOf(record);
+    const known = this.#tombstones[key.low % slotCount]?.vector[0];
+    if (stamp === undefined || (known !== undefined && compareDots(known, stamp) >= 0)) return;
+    const time = (record.siblings.at(-1) ?? record.vector.at(-1))!.time;
+    const vector = [{ actor: stamp.actor, counter: stamp.counter, time }];
+    this.#tombstones[key.low % slotCount] = { ...noVersions, vector };
+  }
+
+  /** Returns a tombstone that is at least as new as the last delete of a key without a record. */
+  tombstoneOf(key: Key): Versions {
+    return this.#tombstones[key.low % slotCount] ?? noVersions;
+  }
+}
