@@ -62,7 +62,14 @@ import { ExpiryHorizons } from "./state/expiry-horizons.ts";
 import { GcStatistics } from "./state/gc-statistics.ts";
 import { GcWatermarks } from "./state/gc-watermarks.ts";
 import { HintCounts } from "./state/hint-counts.ts";
-import { type IndexProgress, KeyIndex, lacksHeadersWrite, listIndexedBuckets, loadLacksHeaders, loadProgress } from "./state/key-index.ts";
+import {
+  type IndexProgress,
+  KeyIndex,
+  lacksHeadersWrite,
+  listIndexedBuckets,
+  loadLacksHeaders,
+  loadProgress,
+} from "./state/key-index.ts";
 import { MerkleTrees } from "./state/merkle-trees.ts";
 import { StoredLocks } from "./state/stored-locks.ts";
 import { SweptWatermarks } from "./state/swept-watermarks.ts";
@@ -184,7 +191,10 @@ export class Store {
     const ring = saved && decodeRing(saved);
     horizons.mayAdvance = mayAdvanceHorizons(ring);
     const layout = layoutOf(ring, options.vectorEntriesMax !== undefined);
-    const index = { progress: await loadProgress(engine), lacksHeaders: await loadLacksHeaders(engine) };
+    const index = {
+      progress: await loadProgress(engine),
+      lacksHeaders: await loadLacksHeaders(engine),
+    };
     const store = new Store(options, actors, watermarks, horizons, layout, index);
     store.#ring = ring;
     await store.#followLayout(layout);

@@ -163,7 +163,11 @@ export function remoteWrite(text: string | undefined, seen: Versions = noVersion
 }
 
 /** Returns the record of a consistent key. An undefined `text` makes it a tombstone. */
-export function consistentWrite(text: string | undefined, counter: number, expiresAt = 0): Versions {
+export function consistentWrite(
+  text: string | undefined,
+  counter: number,
+  expiresAt = 0,
+): Versions {
   const [dot, time] = [{ actor: ballotOf(1, 1), counter }, 1_700_000_000_000 + counter];
   if (text === undefined) return { ...noVersions, vector: [{ ...dot, time }] };
   const value = new TextEncoder().encode(text);

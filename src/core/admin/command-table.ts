@@ -11,6 +11,7 @@ import { rebalancing } from "../../model/ring/features.ts";
 import { withoutReplicaEpochs } from "../../model/ring/replica-epochs.ts";
 import type { ActivityReply } from "../../protocol/admin/activity.ts";
 import type { BucketListing, BucketSettings } from "../../protocol/admin/buckets.ts";
+import { scannedBucketsOf } from "./bucket-listing.ts";
 import {
   bucketSettingsOf,
   changeBucket,
@@ -35,7 +36,6 @@ import {
 } from "./membership.ts";
 import { openSnapshot } from "./open-snapshot.ts";
 import { transfersReply } from "./report.ts";
-import { scannedBucketsOf } from "./bucket-listing.ts";
 import { scanBuckets } from "./scan-buckets.ts";
 import { snapshotCoverageOf } from "./snapshot-coverage.ts";
 import { buildStatus } from "./status.ts";

@@ -125,7 +125,8 @@ function recordInTokenEntry(
   hasKeyEntry: boolean,
   keyEntryLoss: LostKeysError | undefined,
 ): Read<ByteRange> {
-  if (entry === undefined) return hasKeyEntry || keyEntryLoss ? checkNotLost(engine, key) : undefined;
+  if (entry === undefined)
+    return hasKeyEntry || keyEntryLoss ? checkNotLost(engine, key) : undefined;
   if (firstByteOf(entry) !== headerMarker) return entry;
   if (keyEntryLoss !== undefined) throw keyEntryLoss;
   return checkNotLost(engine, key);

@@ -425,7 +425,12 @@ export class Healer {
     let lostKeys: readonly LostKeys[] = [];
     await this.repair.quarantine(async (losses: readonly TableLoss[]) => {
       const sole = this.#soleCopies();
-      const search = { engine, sole, lacksHeaders: lacksHeaders(this.repair), pause: () => this.repair.pause() };
+      const search = {
+        engine,
+        sole,
+        lacksHeaders: lacksHeaders(this.repair),
+        pause: () => this.repair.pause(),
+      };
       const { usesKeyEntries } = layoutOf(this.#savedRing(), false);
       const split = splitLosses(
         usesKeyEntries ? await findLostRecords(search, losses) : losses,

@@ -87,7 +87,10 @@ async function withTokensOfLostKeys(
   const slices = searched.length > 0 ? await findSlices(search, searched) : undefined;
   return losses.map((loss) => {
     if (!losesKeyEntries(loss)) return loss;
-    const added = slices === undefined || mayLackHeader(loss) ? [dataRange] : rangesOfSlices(slices.get(loss) ?? []);
+    const added =
+      slices === undefined || mayLackHeader(loss)
+        ? [dataRange]
+        : rangesOfSlices(slices.get(loss) ?? []);
     const { filter } = loss.ranges[0]!;
     return { ...loss, ranges: [...added.map((range) => ({ ...range, filter })), ...loss.ranges] };
   });

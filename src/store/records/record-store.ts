@@ -48,9 +48,9 @@ import { encodeIndexKey, encodeRecordKey, selfTarget } from "../encoding/keyspac
 import {
   encodeOptionsFor,
   entryWrite,
-  omitsTombstone,
   type Layout,
   leavesIndex,
+  omitsTombstone,
   type PlacedRecord,
   placeByToken,
   placeRecord,
@@ -129,7 +129,13 @@ export class RecordStore {
         const versions = this.#strip(key, target, this.decode(bytes));
         const isInKeyEntry = holdsRecord(bytes);
         const recordBytes = isInKeyEntry ? bytes.length - 1 : bytes.length;
-        return { versions, digest: digestOf(versions), bytes: recordBytes, isInKeyEntry, hasTokenEntry: !holdsHeaderlessRecord(bytes) };
+        return {
+          versions,
+          digest: digestOf(versions),
+          bytes: recordBytes,
+          isInKeyEntry,
+          hasTokenEntry: !holdsHeaderlessRecord(bytes),
+        };
       },
     });
   }

@@ -107,10 +107,18 @@ export async function findHeaderlessKeys(
   const pairs = await readBatch(engine, kindIndex, after, "inline");
   const found = pairs.filter(([, entry]) => holdsHeaderlessRecord(entry));
   const bytes = found.reduce((sum, [indexKey, entry]) => sum + indexKey.length + entry.length, 0);
-  return { keys: found.map(([indexKey]) => decodeIndexKey(indexKey)), last: pairs.at(-1)?.[0], bytes };
+  return {
+    keys: found.map(([indexKey]) => decodeIndexKey(indexKey)),
+    last: pairs.at(-1)?.[0],
+    bytes,
+  };
 }
 
-function agree(keyEntry: Uint8Array, tokenEntry: Uint8Array | undefined, actors: ActorIndex): boolean {
+function agree(
+  keyEntry: Uint8Array,
+  tokenEntry: Uint8Array | undefined,
+  actors: ActorIndex,
+): boolean {
   if (holdsHeaderlessRecord(keyEntry)) return tokenEntry === undefined;
   if (holdsRecord(keyEntry)) return isHeaderOf(tokenEntry, keyEntry, actors);
   return keyEntry.length === 0 && !holdsHeader(tokenEntry);

@@ -45,7 +45,13 @@ import {
   rangeOfKind,
 } from "../encoding/keyspace.ts";
 import { entryWrite } from "../encoding/placement.ts";
-import { type FoundKeys, findHeaderlessKeys, findMismatchedKeys, findUnlistedKeys, findUnmovedKeys } from "./entry-mismatches.ts";
+import {
+  type FoundKeys,
+  findHeaderlessKeys,
+  findMismatchedKeys,
+  findUnlistedKeys,
+  findUnmovedKeys,
+} from "./entry-mismatches.ts";
 
 export interface KeyIndexDeps {
   readonly engine: Engine;
@@ -307,7 +313,10 @@ export class KeyIndex {
    * Writes the records again, or returns false if disk space is low. The old copy of a record takes space until
    * a compaction reaches it. The copies form one range of entries, so compacting that range bounds the extra space.
    */
-  async #move({ keys, last, bytes }: FoundKeys & { bytes: number }, moved: MovedRange): Promise<boolean> {
+  async #move(
+    { keys, last, bytes }: FoundKeys & { bytes: number },
+    moved: MovedRange,
+  ): Promise<boolean> {
     const { engine, moveRecords, compactedBytesMin = compactedBytesMinDefault } = this.#deps;
     if (keys.length === 0) return true;
     if (diskSpaceOf(engine)?.isLow) {

@@ -3,11 +3,11 @@ import { expect, test, vi } from "vitest";
 import { inlineWorkers } from "../../../native-free-engine/compaction/workers.ts";
 import { openWithEnv } from "../../../native-free-engine/open.ts";
 import { rootQuery } from "../../../src/core/events.ts";
+import { replicaStateRecordName } from "../../../src/core/rebalance/replica-state.ts";
+import { encodeReplicaState } from "../../../src/core/rebalance/replica-state-record.ts";
 import type { RefillState } from "../../../src/model/base/damage.ts";
 import { type Key, partitionOf } from "../../../src/model/base/key.ts";
 import { keyRangeOf } from "../../../src/model/base/key-range.ts";
-import { replicaStateRecordName } from "../../../src/core/rebalance/replica-state.ts";
-import { encodeReplicaState } from "../../../src/core/rebalance/replica-state-record.ts";
 import { metaKey } from "../../../src/store/encoding/keyspace.ts";
 import { Healer } from "../../../src/store/healing/healer.ts";
 import { Store } from "../../../src/store/store.ts";
@@ -50,7 +50,10 @@ async function damage(place: keyof typeof places, kind: "replica" | "server" | "
     },
   );
   await saveFirstRing(engine, { memberCount: kind === "replica" ? 3 : 1 });
-  await engine.put(metaKey(replicaStateRecordName), encodeReplicaState(1, new Uint8Array(partitions).fill(1)));
+  await engine.put(
+    metaKey(replicaStateRecordName),
+    encodeReplicaState(1, new Uint8Array(partitions).fill(1)),
+  );
   const opens = vi.spyOn(Store, "open");
   const node = { marked: new Set<number>(), refill: "awaiting-source" as RefillState };
   await healer.open({
@@ -78,7 +81,10 @@ async function damage(place: keyof typeof places, kind: "replica" | "server" | "
   const path = disk.files().find((one) => file.test(one))!;
   const bytes = disk.bytesOf(path);
   const position = Math.floor(bytes.length * at);
-  disk.replace(path, bytes.map((byte, i) => byte ^ Number(i === position)));
+  disk.replace(
+    path,
+    bytes.map((byte, i) => byte ^ Number(i === position)),
+  );
   for (const one of healer.repair.files) await one.scrub(async () => {});
   expect(healer.repair.pending).toHaveLength(1);
   while (healer.repair.pending.length > 0) await settle();
@@ -117,7 +123,9 @@ test.each([
   expect(one.node.marked.size).toBeLessThan(partitions / 3);
   // Anti-entropy finds the lost keys only if the trees omit them.
   const roots = await one.roots();
-  const differing = all.filter((at) => JSON.stringify(roots[at]) !== JSON.stringify(one.rootsBefore[at]));
+  const differing = all.filter(
+    (at) => JSON.stringify(roots[at]) !== JSON.stringify(one.rootsBefore[at]),
+  );
   expect(new Set(differing)).toEqual(new Set(lost.map((key) => partitionOf(key, partitions))));
   one.node.refill = "no-source";
   expect((await one.list()).kind).toBe(loses ? "failed" : "entries");

@@ -54,7 +54,9 @@ async function rootsOf({ store }: OpenStore) {
 /** Lists every partition in token order, as a transfer or a client does. */
 function listAll({ store }: OpenStore, isAwaited = false) {
   const bounds = { after: undefined, limit: 1_000, bytes: 1 << 20, isAwaited };
-  return Promise.all(all.map((partition) => runWork(store, { kind: "list", partition, ...bounds })));
+  return Promise.all(
+    all.map((partition) => runWork(store, { kind: "list", partition, ...bounds })),
+  );
 }
 
 const countOf = (pages: { entries: Entry[] }[]) => pages.flatMap(({ entries }) => entries).length;
@@ -110,18 +112,21 @@ test("the executor sees the stamp and the time of a tombstone that is not stored
   await closeStore(opened);
 });
 
-test.each(["a restart", "a salvage"])("the trees after %s count every record once", async (cause) => {
-  const first = await openLocal(50);
-  await write(first, key, consistentWrite("v", 99, 2e12));
-  const roots = await rootsOf(first);
-  await first.store.close();
-  if (cause === "a salvage") await markIncomplete(first.engine);
-  await first.engine.close();
-  const second = await openStore(first.disk, local);
-  expect(await rootsOf(second)).toEqual(roots);
-  expect(await entriesOf(second.engine, keyFrom("key 1", "main"))).toBe("record, none");
-  await closeStore(second);
-});
+test.each(["a restart", "a salvage"])(
+  "the trees after %s count every record once",
+  async (cause) => {
+    const first = await openLocal(50);
+    await write(first, key, consistentWrite("v", 99, 2e12));
+    const roots = await rootsOf(first);
+    await first.store.close();
+    if (cause === "a salvage") await markIncomplete(first.engine);
+    await first.engine.close();
+    const second = await openStore(first.disk, local);
+    expect(await rootsOf(second)).toEqual(roots);
+    expect(await entriesOf(second.engine, keyFrom("key 1", "main"))).toBe("record, none");
+    await closeStore(second);
+  },
+);
 
 test("a client's listing in token order waits for the headers, which then stay complete", async () => {
   const opened = await openLocal(300);
