@@ -13,7 +13,8 @@ import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import { type Client, type Database, open, type Status } from "../../src/index.ts";
-import { kindData, kindIndex, metaKey, rangeOfKind } from "../../src/store/encoding/keyspace.ts";
+import { keyOf } from "../../src/model/base/key.ts";
+import { encodeIndexKey, kindData, metaKey } from "../../src/store/encoding/keyspace.ts";
 import { invalidateKeyIndex } from "../../src/store/state/key-index.ts";
 import { kvctlInProcess, scratch } from "../cli/run-kvctl.ts";
 import {
@@ -258,7 +259,6 @@ test("new keys are absent and writable, through compactions of the damaged table
 test.each([
   ["its footer", flipBit(-20)],
   ["its block index or Bloom filter", flipBit(-900)],
-  ["the key index", flipBit(0.93)],
 ])("damage to a table loses no key if it is in %s", async (_, damage) => {
   const { path, expected } = await createDirectory();
   await writeTables(path, "compact");
@@ -269,7 +269,7 @@ test.each([
   expect(await db.count()).toBe(0.9 * keyCount + 1);
 });
 
-test("listings fail if the key index has lost the entries of damaged keys", async () => {
+test("a listing of keys fails if many blocks are lost", async () => {
   const { path, expected } = await createDirectory();
   await writeTables(path, "compact");
   damageNewest(path, table, (bytes) => bytes.fill(0, bytes.length >> 1, bytes.length - 2_000));
@@ -307,7 +307,8 @@ test("keys that a quarantine dropped without a refill fail from the next open on
   await writeTables(path, "compact");
   // Release 0.6.0 leaves this state. So does the removal of the other owners during a refill.
   const engine = await openLocalEngine(path, {});
-  await engine.clear({ gte: Uint8Array.of(kindData), lt: Uint8Array.of(kindData, 16) });
+  const keys = [...expected.keys()].map((name) => keyOf("main", Buffer.from(name)));
+  for (const key of keys) if (key.high < 2 ** 28) await engine.delete(encodeIndexKey(key));
   const entry = { file: "000001.sst", problem: "damaged", tokens: [[0, 2 ** 28 - 1]] };
   await engine.compact();
   await engine.put(metaKey("damage"), JSON.stringify([entry]));
@@ -351,9 +352,8 @@ test.each([
   async (_, hasCopy) => {
     const { path, expected } = await createDirectory();
     {
-      // Without a key index, as in release 0.1.0, only the damaged table shows which keys it holds.
+      // While the key index is not complete, only the damaged table shows which keys it holds.
       await using engine = await openLocalEngine(path, { workers: false });
-      await engine.clear(rangeOfKind(kindIndex));
       await invalidateKeyIndex(engine);
     }
     await writeTables(path, "compact");

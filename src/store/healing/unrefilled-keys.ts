@@ -12,6 +12,7 @@
  * key has neither a key entry nor a header, which shows that it was deleted or never existed.
  */
 import type { Engine } from "../../../native-free-engine/index.ts";
+import { getDirect } from "../../../native-free-engine/online-repair.ts";
 import { ClusterError } from "../../errors.ts";
 import { type RefillState, replicatedDamageRemedy } from "../../model/base/damage.ts";
 import { groupBy } from "../../model/base/group-by.ts";
@@ -72,15 +73,17 @@ export class UnrefilledKeys implements UnrefilledKeysView {
     if (entries.length === 0) return undefined;
     const unindexed = entries.find(({ isIndexed }) => !isIndexed);
     if (unindexed !== undefined) throw lostKeysError(unindexed);
-    return this.#checkHasNoEntry(key, entries[0]!);
-  }
-
-  /** The token entry is read first, because a rebuild of the index replaces the header by a key entry. */
-  async #checkHasNoEntry(key: Key, damage: DamageEntry): Promise<undefined> {
+    const check = (tokenEntry: Uint8Array | undefined, keyEntry: Uint8Array | undefined): undefined => {
+      if (holdsHeader(tokenEntry) || keyEntry !== undefined) throw lostKeysError(entries[0]!);
+    };
     const { engine } = this.#deps;
-    const hasHeader = holdsHeader(await engine.get(encodeRecordKey(key, selfTarget)));
-    if (hasHeader || (await engine.has(encodeIndexKey(key)))) throw lostKeysError(damage);
-    return undefined;
+    const readKeyEntry = (tokenEntry: Uint8Array | undefined): undefined | Promise<undefined> => {
+      const keyEntry = getDirect(engine, encodeIndexKey(key));
+      return keyEntry instanceof Promise ? keyEntry.then((found) => check(tokenEntry, found)) : check(tokenEntry, keyEntry);
+    };
+    // The token entry is read first, because a rebuild of the index replaces the header by a key entry.
+    const tokenEntry = getDirect(engine, encodeRecordKey(key, selfTarget));
+    return tokenEntry instanceof Promise ? tokenEntry.then(readKeyEntry) : readKeyEntry(tokenEntry);
   }
 
   checkListing(partition: Partition, source: "records" | "index"): void {

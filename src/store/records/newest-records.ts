@@ -106,7 +106,7 @@ export class NewestRecords {
 
   /** Keeps the key's record in memory until `unpin`. It has a `load` if its read waits or has failed. */
   pin(key: Key): CachedRecord {
-    return this.#deps.records.cache.pin(key, selfTarget, false);
+    return this.#deps.records.cache.pin(key, selfTarget, false, false);
   }
 
   unpin(record: CachedRecord): void {

@@ -72,14 +72,17 @@ export class RecordCache {
     this.#source = source;
   }
 
-  /** Caches a record until `unpin`. `isAbsent` saves the read if the engine is known to lack it. */
-  pin(key: Key, target: NodeId, isAbsent: boolean): CachedRecord {
+  /**
+   * Caches a record until `unpin`. `isAbsent` saves the read if the engine is known to lack it. A caller that
+   * pins the record again after waiting for its read must clear `retriesRead`, or it would never see the error.
+   */
+  pin(key: Key, target: NodeId, isAbsent: boolean, retriesRead = true): CachedRecord {
     let last: CachedRecord | undefined;
     for (let record = this.#byHash.get(key.low); record !== undefined; record = record.next) {
       last = record;
       if (record.target !== target || !isSameKey(record.key, key)) continue;
       record.pinCount += 1;
-      if (record.load !== undefined && "error" in record.load) this.#load(record);
+      if (retriesRead && record.load !== undefined && "error" in record.load) this.#load(record);
       return record;
     }
     const record: CachedRecord = {
