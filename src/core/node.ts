@@ -418,6 +418,11 @@ export class Node implements EffectSink {
     return this.#peers.health;
   }
 
+  /** True once the node knows the state of its replicas and their GC watermarks. That needs one tick. */
+  get hasLoadedState(): boolean {
+    return this.#replicaState.isLoaded && this.#tombstoneGc.watermarks.isLoaded;
+  }
+
   /** True after a restart, until every reachable peer sees this node as live. */
   get isConnecting(): boolean {
     return !this.#startupContact.isDone;

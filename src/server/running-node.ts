@@ -24,7 +24,8 @@ import { gcDefaults } from "../core/tombstone-gc/collector.ts";
 import { ClusterError, isError, messageOf } from "../errors.ts";
 import { Executor } from "../executor/executor.ts";
 import { findDatabaseDirectory } from "../files/volumes.ts";
-import type { NodeId } from "../model/base/ids.ts";
+import type { NodeId, Partition } from "../model/base/ids.ts";
+import { protocolVersionMax } from "../model/base/protocol-version.ts";
 import { seededRandom } from "../model/base/random.ts";
 import { isSoleMember, type Member, type RingState } from "../model/ring/ring-state.ts";
 import type { Healer } from "../store/healing/healer.ts";
@@ -41,6 +42,7 @@ import { extractTuning, type Settings } from "./config/config.ts";
 import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
+import { DeferredStart } from "./deferred-start.ts";
 import { DirectReads } from "./direct-reads.ts";
 import { Driver } from "./driver.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
@@ -144,6 +146,8 @@ export class NodeServer implements RunningNode {
   readonly #contextKeys: ContextKeys;
   readonly #membershipStatus: MembershipStatus;
   readonly #died = Promise.withResolvers<ClusterError>();
+  /** Undefined if the core starts with the node. */
+  #deferredStart: DeferredStart | undefined;
   #ring: RingState;
   #failure: "log-failed" | "core-failed" | undefined;
   #closePromise: Promise<void> | undefined;
@@ -167,12 +171,12 @@ export class NodeServer implements RunningNode {
       // A server keeps every header, because the stateless cursors of Redis's SCAN are tokens.
       mayOmitHeaders: !deps.hasPort && settings.redis === undefined,
       scrub: settings,
-      onDataRemoved: (partition) => server.#driver.onDamage(partition),
+      onDataRemoved: (partition) => server.#onDamage(partition),
       refillState: (partition) => server.#core.refillState(partition),
       onFatal: (error) => server.#onEngineFailed(error),
       onDamage: (partition, error) => {
         log.error("node.damage", { partition, why: messageOf(error) });
-        if (partition !== undefined) server.#driver.onDamage(partition);
+        if (partition !== undefined) server.#onDamage(partition);
       },
     });
     const { restMs } = { ...gcDefaults, ...extractTuning("cleanup", gcDefaults, settings.tuning) };
@@ -275,8 +279,9 @@ export class NodeServer implements RunningNode {
       },
       isReady: () => deps.barrier.isOpen,
       ring: () => this.#ring,
-      submit: (id, command, by, caller) => this.#driver.onRequest(id, command, by, caller),
-      submitBatch: (batch) => this.#driver.onRequestBatch(batch),
+      submit: (id, command, by, caller) =>
+        this.#whenCoreIsReady(() => this.#driver.onRequest(id, command, by, caller)),
+      submitBatch: (batch) => this.#whenCoreIsReady(() => this.#driver.onRequestBatch(batch)),
       executor,
       handleLocally: (command, by, answer) => runLocalCommand(localNode, command, by, answer),
     });
@@ -484,15 +489,17 @@ export class NodeServer implements RunningNode {
     if (this.#failure !== undefined) return this.#failure;
     if (this.#closePromise !== undefined) return "stopping";
     if (!this.#deps.barrier.isOpen) return "starting";
-    return this.#core.isConnecting ? "connecting" : this.state;
+    return this.#deferredStart === undefined && this.#core.isConnecting ? "connecting" : this.state;
   }
 
   #serve(): void {
     const { listener, log, auth } = this.#deps;
-    this.#driver.start();
-    this.#activity.start();
-    this.#health.start();
-    this.#driver.onAddresses(this.#peers.confirmedAddresses());
+    if (this.#mayDeferCore())
+      this.#deferredStart = new DeferredStart({
+        start: () => this.#startCore(),
+        hasLoadedState: () => this.#core.hasLoadedState,
+      });
+    else this.#startCore();
     this.#discovery.start(this.#deps.membership.reports ?? []);
     listener?.setAdmit((incoming) => this.#admit(incoming));
     const certificateRecorder = new CertificateRecorder({
@@ -512,6 +519,31 @@ export class NodeServer implements RunningNode {
       this.#clients.revalidate(changed.has("authority") ? "ca-changed" : undefined);
     });
     log.info("node.serving", { id: this.id, address: this.address, clusterId: this.clusterId });
+  }
+
+  /** Without a port or a peer, only requests and damage give the core events. It also upgrades the protocol. */
+  #mayDeferCore(): boolean {
+    const { listener, redisUrl, keepsProtocol } = this.#deps;
+    const hasPort = listener !== undefined || redisUrl !== undefined;
+    const upgradesProtocol = !keepsProtocol && this.#ring.protocol < protocolVersionMax;
+    return !hasPort && !upgradesProtocol && isSoleMember(this.#ring, this.id);
+  }
+
+  #startCore(): void {
+    this.#driver.start();
+    this.#activity.start();
+    this.#health.start();
+    this.#driver.onAddresses(this.#peers.confirmedAddresses());
+  }
+
+  #whenCoreIsReady(submit: () => void): void {
+    if (this.#deferredStart === undefined) submit();
+    else this.#deferredStart.whenReady(submit);
+  }
+
+  #onDamage(partition: Partition): void {
+    void this.#deferredStart?.start();
+    this.#driver.onDamage(partition);
   }
 
   /** Stops this node if it has just created a cluster but another cluster lists it as a member. */
@@ -579,6 +611,8 @@ export class NodeServer implements RunningNode {
 
   /** Stops accepting work in `role`, and waits until `deadline` for the work in flight. */
   async #drainCore(role: DrainRole, deadline: number): Promise<void> {
+    if (this.#deferredStart?.isCancelled) return;
+    if (this.#deferredStart !== undefined) await this.#deferredStart.start();
     this.#driver.drain(role);
     while (
       this.#failure === undefined &&
@@ -596,6 +630,7 @@ export class NodeServer implements RunningNode {
         store: this.#deps.healer.store,
         drainCollector: (deadline) => this.#drainCore("collector", deadline),
       });
+    this.#deferredStart?.cancel();
     auth.files.close();
     this.#discovery.stop();
     this.#health.stop();

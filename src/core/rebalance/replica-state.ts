@@ -140,6 +140,10 @@ export class ReplicaState implements ReplicaStateView {
     return hasSource ? "synced-with-source" : "awaiting-source";
   }
 
+  get isLoaded(): boolean {
+    return this.#completeFlags !== undefined;
+  }
+
   get isCatchingUp(): boolean {
     return !this.#catchUp.isDone;
   }

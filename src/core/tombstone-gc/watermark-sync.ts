@@ -93,6 +93,10 @@ export class WatermarkSync {
     }
   }
 
+  get isLoaded(): boolean {
+    return this.#isLoaded;
+  }
+
   get isInstalling(): boolean {
     return this.#installingRounds.size > 0;
   }
