@@ -1,5 +1,5 @@
 /** String validation. Rejects lone surrogates, which could give two keys the same UTF-8 bytes. */
-import { types } from "node:util";
+import { TextDecoder, types } from "node:util";
 import { EngineError } from "../errors.ts";
 
 /** Returns the UTF-8 length in bytes. Throws KEY_ENCODING for a lone surrogate. */
@@ -38,4 +38,18 @@ export function describeValue(value: unknown): string {
   return typeof value === "number" || typeof value === "boolean"
     ? `${value}`
     : `${describeType(value)}${awaitRemedy(value)}`;
+}
+
+type Slice = (this: Uint8Array, start: number, end: number) => string;
+
+const utf8Decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+/** Only Node is known to accept any `Uint8Array` here, and to keep a leading byte order mark. */
+const nativeSlice: Slice | undefined =
+  "bun" in process.versions || "deno" in process.versions
+    ? undefined
+    : Reflect.get(Buffer.prototype, "utf8Slice");
+
+/** Decodes `bytes[start, end)` without a view of that range. Invalid UTF-8 decodes to U+FFFD. */
+export function utf8Slice(bytes: Uint8Array, start: number, end: number): string {
+  return nativeSlice?.call(bytes, start, end) ?? utf8Decoder.decode(bytes.subarray(start, end));
 }

@@ -1,7 +1,7 @@
 /** The `valueEncoding` and `keyEncoding` options, shared by the engine and the cluster client. */
 
 import { type Buffer, isUtf8 } from "node:buffer";
-import { TextDecoder, types } from "node:util";
+import { types } from "node:util";
 import { argumentError, errorMessage } from "../errors.ts";
 import { asBuffer } from "./bytes.ts";
 import { copyForCaller } from "./copy-out.ts";
@@ -15,7 +15,7 @@ import {
   hasTaggedArray,
   isSpreadTaggedArray,
 } from "./structured.ts";
-import { describeType } from "./text.ts";
+import { describeType, utf8Slice } from "./text.ts";
 
 /** A user-defined value encoding. Both functions must be synchronous. */
 export interface CustomEncoding<V> {
@@ -260,11 +260,9 @@ function decodeUtf8(bytes: Uint8Array): string {
   return text;
 }
 
-const utf8Decoder = new TextDecoder("utf-8", { ignoreBOM: true });
-
 /** Invalid bytes decode to U+FFFD, so other text needs no check. That halves the time for short values. */
 function textIfUtf8(bytes: Uint8Array): string | undefined {
-  const text = utf8Decoder.decode(bytes);
+  const text = utf8Slice(bytes, 0, bytes.length);
   return !text.includes("\ufffd") || isUtf8(bytes) ? text : undefined;
 }
 

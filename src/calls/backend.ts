@@ -7,7 +7,6 @@
 import { ClusterError } from "../errors.ts";
 import type { Millis } from "../model/base/ids.ts";
 import type { RingState } from "../model/ring/ring-state.ts";
-import type { SignVersion } from "../protocol/codec/signed-context.ts";
 import type { Command, Result } from "../protocol/commands.ts";
 
 /** A backend serves one call, and applies that call's credentials, timeout and cancellation. */
@@ -26,8 +25,6 @@ export interface NodeReply {
   readonly result: Result;
   /** The signed causal context of the result. */
   readonly signedContext: Uint8Array | undefined;
-  /** Set for a page from a node in this thread, whose entries have no signed contexts. */
-  readonly signVersion?: SignVersion | undefined;
 }
 
 export function unexpectedReplyError(result: Result): ClusterError {

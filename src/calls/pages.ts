@@ -9,7 +9,7 @@ import { checkRowRange, rowPrefixOf } from "../model/base/rows.ts";
 import type { SnapshotPlan } from "../model/base/snapshot.ts";
 import { retryMs } from "../model/base/timeouts.ts";
 import type { Command, CommandOf, ResultOf } from "../protocol/commands.ts";
-import { type CallBackend, type NodeReply, unexpectedReplyError } from "./backend.ts";
+import { type CallBackend, unexpectedReplyError } from "./backend.ts";
 import { retry } from "./retry.ts";
 import { type OneInstant, ViewLease } from "./view-lease.ts";
 
@@ -51,7 +51,7 @@ export interface PagingOptions {
   readonly indexWaitMs?: number | undefined;
 }
 
-export type Page = ResultOf<"page"> & Pick<NodeReply, "signVersion">;
+export type Page = ResultOf<"page">;
 export type Pages = AsyncGenerator<Page>;
 
 /** A node takes up to a quarter of a page's timeout to report INDEX_BUILDING (core/pages/range.ts). */
@@ -119,7 +119,7 @@ export async function readPage(
   const waitsUntil = performance.now() + indexWaitMs;
   let attempt = command;
   let timeoutCount = 0;
-  const { result, signVersion } = await retry(
+  const { result } = await retry(
     () => backend.send(attempt),
     (error) => {
       attempt = { ...command, deadlineMs: backend.remainingMs() };
@@ -129,9 +129,7 @@ export async function readPage(
     },
   );
   if (result.kind !== "page") throw unexpectedReplyError(result);
-  return signVersion
-    ? { kind: "page", entries: result.entries, next: result.next, signVersion }
-    : result;
+  return result;
 }
 
 export function keyOrderCommand(

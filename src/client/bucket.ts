@@ -1,6 +1,6 @@
 /**
  * Implements `Bucket` for clients, named buckets and sessions: checks options, converts values and
- * builds each call from the requests of a `ReadWriter`. Values are `unknown` here; the overloads in
+ * passes each call to a backend (backends/backend.ts). Values are `unknown` here; the overloads in
  * api.ts give callers the type that their encoding produces.
  */
 
@@ -25,7 +25,7 @@ import {
   type ValueCodec,
   viewCodec,
 } from "../../native-free-engine/base/value-encoding.ts";
-import { checkedQuorum, requiredWireTtl } from "../calls/arguments.ts";
+import { copyInputBytes, requiredWireTtl } from "../calls/arguments.ts";
 import { checkedLogHead } from "../calls/log.ts";
 import { isCustomResolver, lww, resolverNameOf } from "../calls/resolvers.ts";
 import { findBucketResolver } from "../calls/siblings.ts";
@@ -64,13 +64,14 @@ import type {
   WatchOptions,
   WriteResult,
 } from "./api.ts";
-import type { DirectReader } from "./connection/transport.ts";
+import type { Backend } from "./backends/backend.ts";
+import { ClientBackend } from "./backends/client-backend.ts";
+import { ExecutorBackend } from "./backends/executor-backend.ts";
 import {
   boundOptionNames,
   checkExpiry,
   checkedCodec,
   checkedCondition,
-  checkedContext,
   checkedKeyEncoding,
   checkedKeyList,
   checkedOwnerCodec,
@@ -90,7 +91,6 @@ import {
   applyResolver,
   counterTotalFor,
   decodedFromScan,
-  decodeFound,
   foundFromScan,
   mergedValues,
   numberFound,
@@ -106,14 +106,15 @@ import {
   runBatch,
 } from "./keys/batch.ts";
 import { type Outcome, reportIfDegraded } from "./keys/degraded.ts";
-import { KeyRequests, type ReadWriter } from "./keys/key-requests.ts";
+import { requestsOf } from "./keys/executor-requests.ts";
+import type { ReadWriter } from "./keys/key-requests.ts";
 import { ClusterSession } from "./keys/session.ts";
-import { Clear, type DeleteKey, type EarlyDelete } from "./listings/clear.ts";
-import { countKeys } from "./listings/count.ts";
+import { countSpecOf } from "./listings/count.ts";
 import { LogDeletion } from "./listings/log-deletion.ts";
 import { ClientLogReader } from "./listings/read-log.ts";
+import type { RowFormat, ValueFormat } from "./listings/rows.ts";
 import { scanBucket } from "./listings/scan.ts";
-import { placeholderOf } from "./queue/entry-guards.ts";
+import type { BucketScan } from "./listings/scan-pages.ts";
 import {
   checkOutsideTransaction,
   refusalInFunction,
@@ -127,10 +128,8 @@ import {
   newBatchMemory,
   updateFunctionBytes,
 } from "./queue/queue-memory.ts";
-import type { Access, QueuedCall, Task } from "./queue/queued-call.ts";
-import { directReaderFor, readDirectly } from "./reads/direct-reads.ts";
-import { startReads } from "./reads/read-many.ts";
-import { type ConvertRead, countingValues, ReadTask } from "./reads/read-task.ts";
+import type { Access, QueuedCall } from "./queue/queued-call.ts";
+import { type ConvertRead, countingValues, decoded } from "./reads/read-task.ts";
 import { keylessLane, laneOf } from "./timing/lane.ts";
 import type {
   AppendOptions,
@@ -155,8 +154,6 @@ import {
   type UpdateDeps,
   type UpdateTarget,
 } from "./updates/update.ts";
-import { CombinableTask } from "./updates/update-batch.ts";
-import { chunkSenderFor } from "./updates/write-chunks.ts";
 
 type WithEncoding<Options> = Options & Partial<EncodingOption>;
 type ReadValueOptions = WithEncoding<GetOptions<unknown>> & Partial<NumberOption>;
@@ -178,9 +175,6 @@ const keylessMethods: ReadonlySet<Method> = new Set([
   "trimLog",
   "deleteLog",
 ]);
-
-/** Whether a call is queued by itself, or as one key of a batch or of a `clear`. */
-type Origin = "single" | "batch" | "clear" | EarlyDelete;
 
 /** The defaults of a client or bucket handle. */
 export interface Encodings {
@@ -208,6 +202,7 @@ export class ClusterBucket
   readonly #encodings: Encodings;
   readonly #requests: ReadWriter;
   readonly #target: UpdateTarget;
+  readonly #backend: Backend;
   readonly #session: ClusterSession | undefined;
   readonly #prefix: KeyPrefix;
   #scope: KeyScope | undefined;
@@ -222,8 +217,13 @@ export class ClusterBucket
     this.#name = name;
     this.#deps = deps;
     this.#encodings = encodings;
-    this.#requests = session ?? new KeyRequests(name, deps);
+    this.#requests = session ?? requestsOf(name, deps);
     this.#target = { deps, bucket: name, requests: this.#requests, session };
+    // A session must see the context of each result.
+    this.#backend =
+      deps.executor && !session
+        ? new ExecutorBackend(this.#target, deps.executor)
+        : new ClientBackend(this.#target);
     this.#session = session;
     this.#prefix = prefix;
   }
@@ -236,8 +236,9 @@ export class ClusterBucket
       codec: this.#encodings.codec,
       read: (key, limits) =>
         rejecting(() =>
-          asAdmitted(() => this.#readWholeKey(key, key, limits, viewCodec, (found) => found)),
+          asAdmitted(() => this.#backend.read(key, key, limits, viewCodec, (found) => found)),
         ),
+      runOperations: (operations, limits) => this.#backend.runOperations(operations, limits),
       isConsistent: ({ context }) => this.#requests.isConsistent || isFromConsistentKey(context),
     };
     return this.#scope;
@@ -406,10 +407,8 @@ export class ClusterBucket
         const problem = "an lww bucket or a resolve option would discard concurrent increments";
         throw invalidArgument(`${problem}; use a counter bucket or no resolver`);
       }
-      const task = new CombinableTask(this.#target, incrementCombiner, by, copyOf(options));
-      return reportIfDegraded(this.#queue(name, "update", 0, options, task), key, options).then(
-        bareValue,
-      );
+      const total = this.#backend.update(name, incrementCombiner, by, copyOf(options));
+      return reportIfDegraded(total, key, options).then(bareValue);
     });
   }
 
@@ -424,9 +423,7 @@ export class ClusterBucket
       checkedCondition(options);
       const codec = checkedOwnerCodec("patch", options.valueEncoding, this.#encodings.codec);
       const patch = checkedPatch(key, fields, codec);
-      const task = new CombinableTask(this.#target, patchCombiner, patch, copyOf(options));
-      // A patch holds its fields as text and as bytes.
-      const stored = this.#queue(name, "update", 2 * patch.bytes.length, options, task);
+      const stored = this.#backend.update(name, patchCombiner, patch, copyOf(options));
       return reportIfDegraded(stored, key, options);
     });
   }
@@ -495,9 +492,10 @@ export class ClusterBucket
       const encoded = checkedSiblings(siblings, (value) => codec.encode(value, key));
       const bytes = encoded.reduce((sum, { value }) => sum + callOverheadBytes + value.length, 0);
       const copy = copyOf(options);
-      return this.#queue(this.#nameOf(key), "write", bytes, options, {
-        run: (call) => this.#requests.putSiblings(this.#keyOf(call), encoded, copy, call),
-      });
+      const run = (call: QueuedCall) =>
+        this.#requests.putSiblings(this.#keyOf(call), encoded, copy, call);
+      const name = this.#nameOf(key);
+      return this.#backend.runTask({ name, access: "write", bytes, options, task: { run } });
     });
   }
 
@@ -509,36 +507,35 @@ export class ClusterBucket
       const options = copyOf(rawOptions);
       const inputs = checkedKeyList(keys);
       const memory = newBatchMemory();
+      const wholeKeys: BytesInput[] = [];
       const names = inputs.map((key) => {
-        const name = this.#nameOf(key);
+        const wholeKey = this.#prefix.add(key);
+        const name = checkedKeyName(this.#name, wholeKey);
         memory.addItems(batchKeyOverheadBytes + name.length);
+        wholeKeys.push(typeof wholeKey === "string" ? wholeKey : copyInputBytes(wholeKey, "key"));
         return name;
       });
       const refusal = this.#checkRoom("read");
       if (refusal !== undefined && names.length > 0) throw refusal;
       using _hold = this.#memoryOf("read").count(batchBytesOf(names.length));
-      const convert = readsNumbers(options) ? numberFound : countingValues(decoded, memory);
+      const asNumbers = readsNumbers(options);
+      const convert = asNumbers ? numberFound : countingValues(decoded, memory);
       const codec = this.#codecOf(options);
-      const reads = await startReads(this.#target, names, (i) => {
-        const [key, name] = [inputs[i]!, names[i]!];
-        const ofKey = withByteResolver(options, codec, key);
-        const reader = this.#readerFor(name, ofKey);
-        // Unlike a caller's own loop, one batch must not block the event loop.
-        const found = reader?.hasTimeLeft
-          ? readDirectly(reader, this.#name, name, this.#prefix.add(key), codec)
-          : undefined;
-        if (found !== undefined) return convert(found, key, codec);
-        const task = new ReadTask<Found<unknown>>(this.#target, key, ofKey, codec, convert, memory);
-        return this.#queue(name, "read", 0, ofKey, task, "batch");
+      if (names.length === 0) return [];
+      const optionsOf = (index: number) => withByteResolver(options, codec, inputs[index]!);
+      const { timeoutMs, signal } = options;
+      return await this.#backend.readMany({
+        keys: inputs,
+        wholeKeys,
+        names,
+        options: optionsOf(0),
+        optionsOf,
+        readAlone: (key) => this[scopeKey].read(key, { timeoutMs, signal }),
+        codec,
+        asNumbers,
+        convert,
+        memory,
       });
-      if (!reads.some((read) => read instanceof Promise)) return reads as Found<unknown>[];
-      try {
-        return await Promise.all(reads);
-      } catch (error) {
-        // The values stay in memory until the last read has ended, and the caller's next call needs the room.
-        if (memory.isExceeded) await Promise.allSettled(reads);
-        throw error;
-      }
     });
   }
 
@@ -561,7 +558,7 @@ export class ClusterBucket
       const copy = copyOf(options);
       const prepare = ({ key }: BatchEntry): PreparedWrite => {
         const name = this.#nameOf(key);
-        const send = () => this.#deleteAll(name, copy, "batch");
+        const send = () => this.#deleteAll(name, copy, true);
         return { method: "delete", name, options: copy, send };
       };
       return this.#runBatch(parseKeys(keys), copy, prepare);
@@ -576,26 +573,7 @@ export class ClusterBucket
             `option ${name} is undefined; to delete every key, call clear() without it`,
           );
       }
-      const copy = this.#prefix.addToRange(copyOf(options));
-      const deleteKey: DeleteKey = (name, early) => {
-        const isNeeded = early?.isNeeded;
-        const task = new CombinableTask(this.#target, overwriteCombiner, undefined, copy);
-        const run = async (call: QueuedCall) =>
-          (await isNeeded) ? task.run(call) : { existed: false };
-        const deleted = this.#queue(
-          name,
-          "update",
-          0,
-          copy,
-          isNeeded ? { run } : task,
-          early ?? "clear",
-        );
-        const key = this.#prefix.strip(keyOfName(this.#name, name).bytes);
-        return reportIfDegraded(deleted as Promise<Deleted>, key, copy);
-      };
-      // A session must learn each tombstone, and only a request validates `w`.
-      const mayDeletePages = this.#target.session === undefined && copy.w === undefined;
-      return new Clear(this[scopeKey], copy, deleteKey, mayDeletePages).start();
+      return this.#backend.clear(this[scopeKey], this.#prefix.addToRange(copyOf(options)));
     });
   }
 
@@ -611,50 +589,38 @@ export class ClusterBucket
     const { values = true } = options;
     if (typeof values !== "boolean")
       throw invalidType(`values must be true or false, got ${describeType(values)}`);
-    return (
-      this.#refusedListing(options.cursor) ??
-      scanBucket(
-        this.#deps,
-        this.#name,
-        this.#prefix,
-        options,
-        this.#keyEncodingOf(options),
-        values ? "entries" : "keys",
-        (key, entry, sign) => {
-          if (!values) return [key, undefined];
-          const plain = asNumbers
-            ? undefined
-            : decodedFromScan(entry, codec, sign, key, this.#prefix);
-          if (plain !== undefined) return [key, plain];
-          const resolver = findBucketResolver(this.#deps.ring(), this.#name);
-          const found = applyResolver(foundFromScan(entry, codec, sign), resolver);
-          if (asNumbers) return [key, numberFound(found, key)];
-          return [key, codec === viewCodec ? found : decodeFound(found, codec, key)];
-        },
-      )
-    );
+    const ofEntry: ValueFormat["ofEntry"] = (entry, key) => {
+      const plain = asNumbers ? undefined : decodedFromScan(entry, codec, key);
+      if (plain !== undefined) return plain;
+      const resolver = findBucketResolver(this.#deps.ring(), this.#name);
+      const found = applyResolver(foundFromScan(entry, codec), resolver);
+      return asNumbers ? numberFound(found, key) : decoded(found, key, codec);
+    };
+    return this.#list(options, values ? { codec, asNumbers, ofEntry } : undefined, entryOf);
   }
 
   keys(options: KeyScanOptions<KeyEncoding> = {}): ResumableScan<BytesInput> {
     this.#checkListing("keys", options);
-    return (
-      this.#refusedListing(options.cursor) ??
-      scanBucket(
-        this.#deps,
-        this.#name,
-        this.#prefix,
-        options,
-        this.#keyEncodingOf(options),
-        "keys",
-        (key) => key,
-      )
-    );
+    return this.#list(options, undefined, keyAlone);
+  }
+
+  #list<T>(
+    options: KeyScanOptions<KeyEncoding>,
+    values: ValueFormat | undefined,
+    itemOf: RowFormat<T>["itemOf"],
+  ): ResumableScan<T> {
+    const refused = this.#refusedListing(options.cursor);
+    if (refused !== undefined) return refused;
+    const keyEncoding = this.#keyEncodingOf(options);
+    const format = { prefix: this.#prefix, keyEncoding, values, itemOf };
+    const list = (scan: BucketScan) => this.#backend.list(scan, format);
+    return scanBucket(this.#deps, this.#name, options, format, list);
   }
 
   count(options: CountOptions = {}): Promise<number> {
     return this.#call("count", options, () => {
       const range = this.#prefix.addToRange(options);
-      return countKeys(this.#deps, this.#name, range, this.#encodings.keyEncoding);
+      return this.#backend.count(countSpecOf(this.#name, range, this.#encodings.keyEncoding));
     });
   }
 
@@ -722,27 +688,7 @@ export class ClusterBucket
     options: WithEncoding<GetOptions>,
     convert: ConvertRead<T>,
   ): Promise<T> {
-    return this.#readWholeKey(this.#prefix.add(key), key, options, this.#codecOf(options), convert);
-  }
-
-  /** `key` is as the caller passed it, and `wholeKey` has the view's prefix. */
-  #readWholeKey<T>(
-    wholeKey: BytesInput,
-    key: BytesInput,
-    options: GetOptions,
-    codec: ValueCodec,
-    convert: ConvertRead<T>,
-  ): Promise<T> {
-    const name = checkedKeyName(this.#name, wholeKey);
-    const reader = this.#readerFor(name, options);
-    const found = reader && readDirectly(reader, this.#name, name, wholeKey, codec);
-    if (found !== undefined) return reader!.resolve(convert(found, key, codec));
-    const task = new ReadTask(this.#target, key, options, codec, convert, undefined);
-    return this.#queue(name, "read", 0, options, task);
-  }
-
-  #readerFor(name: string, options: GetOptions): DirectReader | undefined {
-    return this.#target.session ? undefined : directReaderFor(this.#deps, name, options);
+    return this.#backend.read(this.#prefix.add(key), key, options, this.#codecOf(options), convert);
   }
 
   #writeMany(
@@ -753,15 +699,9 @@ export class ClusterBucket
     return this.#call(`${method}Many`, defaults, () => {
       const shared = entryOptions(copyOf(defaults), {});
       return this.#runBatch(parseEntries(entries), shared, ({ key, value, options }) => {
-        if (options === undefined) return this.#prepareWrite(method, key, value, shared, "batch");
+        if (options === undefined) return this.#prepareWrite(method, key, value, shared, true);
         checkOptions(method, options);
-        return this.#prepareWrite(
-          method,
-          key,
-          value,
-          entryOptions(shared, copyOf(options)),
-          "batch",
-        );
+        return this.#prepareWrite(method, key, value, entryOptions(shared, copyOf(options)), true);
       });
     });
   }
@@ -771,13 +711,12 @@ export class ClusterBucket
     options: ReadWriteOptions,
     prepare: (entry: BatchEntry) => PreparedWrite,
   ): Promise<WriteResult[]> {
-    const senderOf = () => chunkSenderFor(this.#target, options);
     return runBatch(
       entries,
       this.#checkRoom("update"),
       this.#memoryOf("update"),
       prepare,
-      senderOf,
+      (writes) => this.#backend.writeMany(writes, options),
     );
   }
 
@@ -786,7 +725,7 @@ export class ClusterBucket
     input: BytesInput,
     value: unknown,
     options: WithEncoding<PutOptions & SetOptions>,
-    origin?: Origin,
+    isInBatch?: boolean,
   ): PreparedWrite {
     const name = this.#nameOf(input);
     const bytes = checkedValue(this.#codecOf(options).encode(value, input));
@@ -794,8 +733,8 @@ export class ClusterBucket
     checkedCondition(options);
     const send = () =>
       method === "set"
-        ? this.#overwrite(name, bytes, options, origin)
-        : this.#put(name, bytes, options, origin);
+        ? this.#overwrite(name, bytes, options, isInBatch)
+        : this.#put(name, bytes, options, isInBatch);
     return { method, name, value: bytes, options, send };
   }
 
@@ -803,24 +742,24 @@ export class ClusterBucket
     name: string,
     value: Uint8Array | undefined,
     options: PutOptions,
-    origin?: Origin,
+    isInBatch?: boolean,
   ): Promise<Stored> {
     const run = (call: QueuedCall) => this.#requests.put(this.#keyOf(call), value, options, call);
-    return this.#queue(name, "write", value?.length ?? 0, options, { run }, origin);
+    const [bytes, task] = [value?.length ?? 0, { run }];
+    return this.#backend.runTask({ name, access: "write", bytes, options, task, isInBatch });
   }
 
-  #deleteAll(name: string, options: SetOptions, origin?: Origin): Promise<Deleted> {
-    return this.#overwrite(name, undefined, options, origin) as Promise<Deleted>;
+  #deleteAll(name: string, options: SetOptions, isInBatch?: boolean): Promise<Deleted> {
+    return this.#overwrite(name, undefined, options, isInBatch) as Promise<Deleted>;
   }
 
   #overwrite(
     name: string,
     value: Uint8Array | undefined,
     options: SetOptions,
-    origin?: Origin,
+    isInBatch?: boolean,
   ): Promise<Overwritten> {
-    const task = new CombinableTask(this.#target, overwriteCombiner, value, options);
-    return this.#queue(name, "update", value?.length ?? 0, options, task, origin);
+    return this.#backend.update(name, overwriteCombiner, value, options, isInBatch);
   }
 
   #runUpdate<T extends Pick<Stored, "degraded">>(
@@ -833,56 +772,9 @@ export class ClusterBucket
     const options = copyOf(given);
     const run = (call: QueuedCall) => action(new KeyUpdate(this.#target, call, options));
     // The closures take about as much as the rest of a call.
-    return reportIfDegraded(
-      this.#queue(
-        this.#nameOf(key),
-        access,
-        callOverheadBytes,
-        options,
-        { run },
-        "single",
-        functionBytes,
-      ),
-      key,
-      options,
-    );
-  }
-
-  #queue<T>(
-    name: string,
-    access: Access,
-    valueBytes: number,
-    options: ReadOptions & PutOptions,
-    task: Task<T>,
-    origin: Origin = "single",
-    functionBytes?: FunctionBytes,
-  ): Promise<T> {
-    const { queue, clears } = this.#deps;
-    const isOfClear = origin !== "single" && origin !== "batch";
-    if (clears.size > 0 && !isOfClear)
-      for (const clear of clears) clear.beforeCall(name, access !== "read");
-    const lane = this.#laneOf(access);
-    const bytes = name.length + valueBytes;
-    // A clear lists its keys after the earlier appends, and the later ones wait for it.
-    const placeholder = origin === "clear" ? undefined : placeholderOf(name);
-    const spec = {
-      keys: name,
-      guards: placeholder === undefined ? undefined : [placeholder],
-      guardPlace: typeof origin === "object" ? origin.sequence : undefined,
-      functionBytes,
-      access,
-      lane,
-      bytes,
-      limits: options,
-      isInBatch: origin !== "single",
-    };
-    return rejecting(() => {
-      // The request is built later, but bad input must not wait for that.
-      checkedQuorum("r", options.r);
-      checkedQuorum("w", options.w);
-      if (access === "write") checkedContext(options.context);
-      return queue.run(spec, task);
-    });
+    const [name, bytes, task] = [this.#nameOf(key), callOverheadBytes, { run }];
+    const result = this.#backend.runTask({ name, access, bytes, options, task, functionBytes });
+    return reportIfDegraded(result, key, options);
   }
 
   /** A batch is admitted or refused as a whole. */
@@ -955,8 +847,12 @@ function copyOf<Options extends object>(options: Options): Options {
   return options === noOptions ? options : copyOptions(options);
 }
 
-function decoded(found: Found, key: BytesInput, codec: ValueCodec): Found<unknown> {
-  return codec === viewCodec ? found : decodeFound(found, codec, key);
+function entryOf<V>(key: BytesInput, found: V): [key: BytesInput, found: V] {
+  return [key, found];
+}
+
+function keyAlone(key: BytesInput): BytesInput {
+  return key;
 }
 
 function hasValue({ values }: Found): boolean {

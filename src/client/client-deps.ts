@@ -3,10 +3,9 @@
 import { asAdmitted } from "../../native-free-engine/base/call-memory.ts";
 import type { CallBackend, NodeReply } from "../calls/backend.ts";
 import type { RingState } from "../model/ring/ring-state.ts";
-import type { Transport } from "./connection/transport.ts";
 import type { NameRange } from "./convert/key-names.ts";
 import type { CallRequest, CallScope } from "./dispatch/call.ts";
-import { readPageDirectly } from "./dispatch/direct-page.ts";
+import type { ExecutorCalls } from "./executor/executor-calls.ts";
 import type { CallLimits, CallQueue } from "./queue/call-queue.ts";
 import { keylessLane, laneOf } from "./timing/lane.ts";
 
@@ -34,7 +33,8 @@ export interface ClientDeps {
   /** The client's timeout, whether it was given or is the default. */
   readonly timeoutMs: number;
   ring(): RingState | undefined;
-  readonly directReader?: Transport["directReader"] | undefined;
+  /** Set if the node can run in this thread. */
+  readonly executor?: ExecutorCalls | undefined;
   /** True while the node runs in this thread. Its replies cannot be lost, so writes need no receipts. */
   readonly hasNodeInThread?: () => boolean;
 }
@@ -44,12 +44,12 @@ const requestBytes = 6 << 10;
 
 /** Runs a call of one request, which is not ordered with the calls of any key. */
 export async function runRequest(
-  { queue, calls, directReader }: ClientDeps,
+  { queue, calls }: ClientDeps,
   { command, position, bucket }: Pick<CallRequest, "command"> & Partial<CallRequest>,
   limits: CallLimits,
 ): Promise<NodeReply> {
   const lane = command.kind === "get" ? laneOf(false, bucket?.home !== undefined) : keylessLane;
-  const send = ({ deadline, signal }: CallScope) =>
+  const run = ({ deadline, signal }: CallScope) =>
     calls.run({
       command,
       position,
@@ -60,11 +60,6 @@ export async function runRequest(
       deadline,
       signal,
     });
-  const run = (scope: CallScope): Promise<NodeReply> => {
-    const reader = command.kind === "range" ? directReader?.() : undefined;
-    if (command.kind !== "range" || reader === undefined) return send(scope);
-    return readPageDirectly(reader, command, scope).then((reply) => reply ?? send(scope));
-  };
   return queue.run(
     { keys: undefined, access: "read", lane, bytes: requestBytes, limits, command },
     { run },

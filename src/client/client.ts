@@ -56,6 +56,8 @@ import {
 import { CallDispatcher } from "./dispatch/call-dispatcher.ts";
 import { OutageRetries } from "./dispatch/outage-retries.ts";
 import { ResolvingCalls } from "./dispatch/resolving-calls.ts";
+import { CommitWaits } from "./executor/commit-waits.ts";
+import { ExecutorCalls } from "./executor/executor-calls.ts";
 import { requireConsistent } from "./keys/consistent-check.ts";
 import { bucketsWithData, exportEntries } from "./listings/scan.ts";
 import { CallQueue, type CallSpec } from "./queue/call-queue.ts";
@@ -174,17 +176,20 @@ class ClusterClient
       },
     });
     const calls = new CallDispatcher({ connections: pool, hedge, outageRetries });
-    const hasNodeInThread = () => local !== undefined && transport?.directReader?.() !== undefined;
+    const localNode = transport?.localNode;
+    const hasNodeInThread = () => local !== undefined && localNode?.() !== undefined;
     const runner = new ResolvingCalls({ calls, ring: () => pool.ring, hasNodeInThread });
+    const queue = new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax });
+    const newWaits = () => new CommitWaits(queue, calls.clock, (failure) => pool.explain(failure));
     const deps: UpdateDeps = {
-      queue: new CallQueue(calls, { timeoutMs: options.timeoutMs, requestsMax }),
+      queue,
       clears: new Set(),
       calls: local?.runRequest
         ? { run: (request) => local.runRequest!(() => runner.run(request)) }
         : runner,
       timeoutMs,
       ring: () => pool.ring,
-      directReader: transport?.directReader,
+      executor: localNode && new ExecutorCalls(localNode, queue, newWaits()),
       hasNodeInThread,
       checkClock: () => pool.clock.check(),
       watches: new ClientWatches(pool, local),
@@ -356,6 +361,7 @@ class ClusterClient
   async #close(): Promise<void> {
     this.#deps.watches.close();
     this.#deps.queue.close();
+    this.#deps.executor?.waits.close();
     this.#calls.close();
     this.#pool.close();
     await this.#local?.close();

@@ -17,7 +17,7 @@ import {
 import { warnOnce } from "../../native-free-engine/base/warnings.ts";
 import { hasNamedPipes } from "../../native-free-engine/env/platform.ts";
 import { isEngineError } from "../../native-free-engine/errors.ts";
-import type { DirectReader, LocalDatabase, Transport } from "../client/connection/transport.ts";
+import type { LocalDatabase, LocalNode, Transport } from "../client/connection/transport.ts";
 import { replacedDatabaseMessage } from "../client/routing/local-errors.ts";
 import { ClusterError, isClusterError } from "../errors.ts";
 import {
@@ -150,7 +150,7 @@ export class SharedDirectory implements Transport, LocalDatabase {
     return socket;
   };
 
-  readonly directReader = (): DirectReader | undefined => this.#node?.directReads;
+  readonly localNode = (): LocalNode | undefined => this.#node?.inProcessCalls;
 
   get holderPid(): number | undefined {
     return this.#node === undefined ? this.#holder?.pid : undefined;

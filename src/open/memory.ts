@@ -20,7 +20,7 @@ export async function openInMemory(
   });
   return {
     dial: (options) => dialInProcess(options, node.admitLocalClient()),
-    directReader: () => node.directReads,
+    localNode: () => node.inProcessCalls,
     local: {
       prepare: () => (failure === undefined ? Promise.resolve() : Promise.reject(failure)),
       wallTime,

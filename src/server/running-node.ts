@@ -43,8 +43,8 @@ import { clientLimits } from "./connections/client-connection.ts";
 import { Clients } from "./connections/clients.ts";
 import { Peers } from "./connections/peers.ts";
 import { DeferredStart } from "./deferred-start.ts";
-import { DirectReads } from "./direct-reads.ts";
 import { Driver } from "./driver.ts";
+import { InProcessCalls } from "./in-process-calls.ts";
 import type { Admission, IncomingConnection, MainListener } from "./listener/listener.ts";
 import type { Listeners } from "./listener/listeners.ts";
 import { JobAudit } from "./logging/job-audit.ts";
@@ -132,7 +132,7 @@ export class NodeServer implements RunningNode {
   /** Resolves with the fatal error after the node has shut itself down. */
   readonly died: Promise<ClusterError>;
   readonly executor: Executor;
-  readonly directReads: DirectReads;
+  readonly inProcessCalls: InProcessCalls;
   readonly #deps: NodeServerDeps;
   readonly #keepAlive = new KeepAlive();
   readonly #diskMonitor: DiskMonitor;
@@ -351,15 +351,8 @@ export class NodeServer implements RunningNode {
       wallTime: deps.isInMemory ? clock.wall : undefined,
     });
     this.#core = core;
-    this.directReads = new DirectReads({
-      requests,
-      stats,
-      core,
-      store: deps.healer,
-      clock,
-      onGet: () => counters.requests.increment("get"),
-      onPage: (command) => counters.recordRequest(command),
-    });
+    const reads = () => deps.healer.reads;
+    this.inProcessCalls = new InProcessCalls({ executor, reads, requests, stats, counters, core });
     this.#driver = new Driver({
       self,
       core,

@@ -1,8 +1,8 @@
-/** The opener that runs the node sends a batch's writes in chunks. Other openers send each key alone. */
+/** The opener that runs the node runs a batch's writes on the executor, in chunks. Other openers send each key alone. */
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { SoleWrites } from "../../src/core/consistent/sole-writes.ts";
 import { open } from "../../src/index.ts";
+import { InProcessCalls } from "../../src/server/in-process-calls.ts";
 import { scratch } from "../cli/run-kvctl.ts";
 
 async function opened(location = join(scratch(), "data")) {
@@ -11,23 +11,23 @@ async function opened(location = join(scratch(), "data")) {
   return db;
 }
 
-/** Returns a function that lists the key count of each page so far. */
-function recordChunks(): () => number[] {
-  const spy = vi.spyOn(SoleWrites.prototype, "start");
-  onTestFinished(() => spy.mockRestore());
-  return () => spy.mock.calls.map(([, { keys }]) => keys.length);
-}
-
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, i) => `k${i}`);
 
-test("a batch is written in chunks of at most 256 keys and 1 MiB", async () => {
-  const [db, chunks] = [await opened(), recordChunks()];
-  const keys = keysOf(600);
-  const results = await db.setMany(keys.map((key, i) => [key, i]));
-  expect(results.map(({ key }) => key)).toEqual(keys);
-  expect((await db.getMany(keys)).map(({ value }) => value)).toEqual(keys.map((_, i) => i));
-  await db.setMany(keysOf(5).map((key) => [key, "x".repeat(300_000)]));
-  expect(chunks()).toEqual([256, 256, 88, 3, 2]);
+test("a large batch runs 1,024 keys or about 4 MiB at once, and the rest in call order", async () => {
+  const db = await opened(":memory:");
+  const updates = vi.spyOn(InProcessCalls.prototype, "update");
+  onTestFinished(() => updates.mockRestore());
+  const keys = keysOf(1_600);
+  const batch = db.setMany([...keys, "k1599"].map((key, i) => [key, i]));
+  expect(updates).toHaveBeenCalledTimes(1_024);
+  expect(await db.increment("k1599")).toBe(1_601);
+  expect((await batch).map(({ key }) => key)).toEqual([...keys, "k1599"]);
+  const found = await db.getMany(keys.slice(0, -1));
+  expect(found.map(({ value }) => value)).toEqual([...keys.keys()].slice(0, -1));
+  updates.mockClear();
+  const large = db.setMany(keysOf(7).map((key) => [key, "x".repeat(1_000_000)]));
+  expect(updates.mock.calls.length).toBeLessThanOrEqual(5);
+  await large;
 });
 
 test("each write of a chunk has the result that it would have alone", async () => {
@@ -41,14 +41,19 @@ test("each write of a chunk has the result that it would have alone", async () =
     ];
     const written = await db.setMany(entries);
     const found = await db.getMany(["a", "b", "expired"]);
-    expect(written.map(({ context }) => context)).toEqual(found.map(({ context }) => context));
+    const contextsOf = (results) => results.map(({ context }) => String(context));
+    expect(contextsOf(written)).toEqual(contextsOf(found));
     expect(written.slice(0, 2)).toMatchObject(
       found.slice(0, 2).map(({ version }) => ({ version })),
     );
     expect(await db.ttl("b")).toBeLessThanOrEqual(60_000);
     const deleted = await db.deleteMany(["a", "b", "absent"]);
     const shapes = written.map((one) => ({ ...one, context: undefined }));
-    return [...shapes, ...deleted].map((one) => ({ ...one, version: typeof one.version }));
+    return [...shapes, ...deleted].map((one) => ({
+      ...one,
+      context: String(one.context),
+      version: typeof one.version,
+    }));
   };
   expect(await resultsOf(holder)).toEqual(await resultsOf(other));
 });

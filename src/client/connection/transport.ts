@@ -1,41 +1,45 @@
 /** Replaces a client's TCP connections, for `open` and the simulator. */
 
-import type { NodeReply } from "../../calls/backend.ts";
-import type { Key } from "../../model/base/key.ts";
+import type { NodeId } from "../../model/base/ids.ts";
+import type { KeyRange } from "../../model/base/key-range.ts";
+import type { ReadView } from "../../model/base/local-reads.ts";
 import type { RingState } from "../../model/ring/ring-state.ts";
-import type { Update } from "../../model/updates/update.ts";
 import type { SignVersion } from "../../protocol/codec/signed-context.ts";
-import type { CommandOf, ResultOf } from "../../protocol/commands.ts";
-import type { PageResults, Replacement } from "../../protocol/page-write.ts";
+import type { LocalCalls } from "../../protocol/local-calls.ts";
 import type { dial } from "../../transport/sockets.ts";
 
 export interface Transport {
   readonly dial: typeof dial;
   /** Set for a database that the client reaches through one node, whatever the ring lists. */
   readonly local?: LocalDatabase;
-  /** Returns the reader of a node that runs in this thread now. */
-  readonly directReader?: () => DirectReader | undefined;
+  /** Returns the node that runs in this thread now. */
+  readonly localNode?: () => LocalNode | undefined;
 }
 
-export interface DirectReader {
-  /** False once direct reads have taken 1 ms of this event-loop turn. */
+/**
+ * The executor and the views of a node in this thread (server/in-process-calls.ts). Its calls return a refusal
+ * only for a false condition. They leave any other error to a request.
+ */
+export interface LocalNode extends Omit<LocalCalls, "isActive" | "onEnd"> {
+  readonly id: NodeId;
+  readonly signVersion: SignVersion;
+  /** False once the calls have taken 1 ms of this event-loop turn. */
   readonly hasTimeLeft: boolean;
   /** Resolves in a later event-loop turn, in the order of the calls. */
   waitForTime(): Promise<void>;
-  /** Returns undefined if the read needs a request. */
-  get(key: Key): { result: ResultOf<"found">; signVersion: SignVersion } | undefined;
-  /** Resolves with undefined if the page needs a request. Has no timeout. */
-  page(command: CommandOf<"range">): Promise<NodeReply | undefined>;
-  /** Deletes the keys unless it has `updates`. Returns undefined if each key needs a request. */
-  writePage(
-    keys: readonly Key[],
-    deadlineMs: number,
-    updates?: readonly Update[],
-  ): Promise<PageResults> | undefined;
-  /** Returns the reply that a write of a page would have had alone. */
-  writeReply(key: Key, replacement: Replacement): NodeReply;
-  /** Resolves in a later turn if the last read left no time, so that a loop of reads lets timers run. */
+  /** Resolves in a later turn if the last call left no time, so that a loop of reads lets timers run. */
   resolve<T>(value: T): Promise<T>;
+  /** Returns undefined if the listing needs requests. */
+  pin(bucket: string): ReadView | undefined;
+  /** Counts the keys of the range, if the node has their number in memory. */
+  countFromMemory(bucket: string, range: KeyRange): Promise<number | undefined> | undefined;
+  /** Calls `read`, which reads one page of a view, and counts it as a request. */
+  readPage(
+    listing: { readonly bucket: string; readonly range: KeyRange },
+    read: () => Promise<void> | undefined,
+  ): Promise<void> | undefined;
+  /** Reads one key of a view, and counts that as a request. */
+  readKey(bucket: string, view: ReadView, key: Uint8Array): ReturnType<ReadView["get"]>;
 }
 
 export interface LocalDatabase {

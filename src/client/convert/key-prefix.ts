@@ -26,6 +26,11 @@ export class KeyPrefix {
     this.length = Buffer.byteLength(prefix);
   }
 
+  /** Undefined if a part of the prefix was given as bytes. */
+  get text(): string | undefined {
+    return typeof this.#prefix === "string" ? this.#prefix : undefined;
+  }
+
   /** Returns the prefix of a nested view. */
   extend(bucket: string, input: BytesInput): KeyPrefix {
     if (typeof input !== "string" && !types.isUint8Array(input))

@@ -18,12 +18,9 @@ import { jsonCounterTotalOf } from "../../model/updates/counter-total.ts";
 import type { KeyState } from "../../model/updates/update.ts";
 import { areAllEqual } from "../../model/versions/equal-siblings.ts";
 import type { TtlRecordRead } from "../../model/versions/ttl-records.ts";
-import type { SignVersion } from "../../protocol/codec/signed-context.ts";
 import type { PageEntry, ResultOf } from "../../protocol/commands.ts";
 import type { BytesInput, Found, Stored } from "../api.ts";
 import { counterError, withKey } from "./key-errors.ts";
-import type { KeyPrefix } from "./key-prefix.ts";
-import { lazyContextOf } from "./lazy-context.ts";
 
 const noBytes = new Uint8Array(0);
 const noExpiry: readonly number[] = [0];
@@ -36,15 +33,6 @@ export function foundFromReply(
 ): Found {
   if (result.kind !== "found") throw unexpectedReplyError(result);
   const context = new Context(copyForCaller(signedContext ?? noBytes), result.fastest);
-  return foundOf(result, context, key, codec);
-}
-
-export function foundOf(
-  result: ResultOf<"found">,
-  context: Context,
-  key: BytesInput,
-  codec: ValueCodec | undefined,
-): Found {
   return new FoundValues(
     result,
     valuesFor(codec, result.values),
@@ -66,16 +54,12 @@ function valuesFor(
 }
 
 /** Like `foundFromReply`, for a scanned key. */
-export function foundFromScan(
-  entry: PageEntry,
-  codec: ValueCodec,
-  sign: SignVersion | undefined,
-): Found {
+export function foundFromScan(entry: PageEntry, codec: ValueCodec): Found {
   const values = valuesFor(
     codec,
     entry.versions.siblings.map(({ value }) => value),
   );
-  return scannedFound(entry, values, sign, entry.key.bytes, conflictOf(entry.key.bytes, values));
+  return scannedFound(entry, values, conflictOf(entry.key.bytes, values));
 }
 
 /**
@@ -85,40 +69,26 @@ export function foundFromScan(
 export function decodedFromScan(
   entry: PageEntry,
   codec: ValueCodec,
-  sign: SignVersion | undefined,
   key: BytesInput,
-  prefix: KeyPrefix,
 ): Found<unknown> | undefined {
   const { siblings } = entry.versions;
   const bytes = siblings[0]?.value;
   if (bytes === undefined || siblings.length > 1 || isPnCounter(bytes)) return undefined;
   const value = codec.decode(codec.isText ? bytes : copyForCaller(bytes), key);
-  return scannedFound(
-    entry,
-    [value],
-    sign,
-    typeof key === "string" ? prefix.add(key) : entry.key.bytes,
-    undefined,
-  );
+  return scannedFound(entry, [value], undefined);
 }
 
 function scannedFound<V>(
-  { key, versions: { siblings }, signedContext, number }: PageEntry,
+  { versions: { siblings }, signedContext, number }: PageEntry,
   values: readonly V[],
-  sign: SignVersion | undefined,
-  signedKey: BytesInput,
   conflict: PropertyDescriptor | undefined,
 ): Found<V> {
   const last = siblings[siblings.length - 1];
-  const dot = last?.dot;
   // Saves most keys two calls of `map` and one array.
   const isPlain = siblings.length === 1 && last!.expiresAt === 0;
   const written = isPlain ? [writtenOf(last!)] : siblings.map(writtenOf);
   const expiries = isPlain ? noExpiry : siblings.map(({ expiresAt }) => expiresAt);
-  const context =
-    sign && dot
-      ? lazyContextOf(sign, key.bucket, signedKey, dot)
-      : new Context(copyForCaller(signedContext ?? noBytes));
+  const context = new Context(copyForCaller(signedContext ?? noBytes));
   const version = versionOf(siblings);
   return new FoundValues(
     { written, expiries, version, number },
@@ -272,7 +242,7 @@ export function withDegraded(stored: Stored, read: Pick<Found, "degraded">): Sto
   return read.degraded ? { ...stored, degraded: true } : stored;
 }
 
-class FoundValues<V> implements Found<V> {
+export class FoundValues<V> implements Found<V> {
   /** A data property, so that `JSON.stringify` and a spread include it, unless siblings differ. */
   declare readonly value: V | undefined;
   readonly values: readonly V[];

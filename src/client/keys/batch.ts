@@ -1,6 +1,7 @@
 /** Runs `putMany`, `setMany` and `deleteMany` as independent writes with a result for each key. */
 
 import type { CallMemory } from "../../../native-free-engine/base/call-memory.ts";
+import { rejecting } from "../../../native-free-engine/base/rejecting.ts";
 import { describeType } from "../../../native-free-engine/base/text.ts";
 import { invalidType } from "../../errors.ts";
 import type {
@@ -37,13 +38,6 @@ export interface PreparedWrite {
   send(): Promise<Stored>;
 }
 
-/** Queues the writes of a batch, several at a time. */
-export interface WriteSender {
-  send(write: BatchWrite): void;
-  /** Queues the writes that `send` has kept back. */
-  flush(): void;
-}
-
 /** One write of a batch, until it has its result. */
 export class BatchWrite {
   readonly prepared: PreparedWrite;
@@ -64,7 +58,7 @@ export class BatchWrite {
   }
 
   sendAlone(): void {
-    this.prepared.send().then(
+    rejecting(this.prepared.send).then(
       (stored) => this.succeed(stored),
       (error) => this.fail(error),
     );
@@ -134,7 +128,7 @@ export async function runBatch(
   refusal: Error | undefined,
   callMemory: CallMemory,
   prepare: (entry: BatchEntry) => PreparedWrite,
-  senderOf: () => WriteSender | undefined,
+  start: (writes: readonly BatchWrite[]) => void,
 ): Promise<WriteResult[]> {
   const memory = newBatchMemory();
   const results: WriteResult[] = [];
@@ -162,12 +156,7 @@ export async function runBatch(
   }
   pendingCount = writes.length;
   using _hold = callMemory.count(refusal ? 0 : batchBytesOf(results.length));
-  const sender = senderOf();
-  for (const write of writes) {
-    if (sender === undefined) write.sendAlone();
-    else sender.send(write);
-  }
-  sender?.flush();
+  start(writes);
   if (writes.length > 0) await promise;
   // A callback that throws must not turn a stored write into a failed result.
   for (const { index, prepared } of writes) {

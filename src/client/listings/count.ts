@@ -8,35 +8,46 @@ import type { ClientDeps } from "../client-deps.ts";
 import { listingBytes } from "../queue/queue-memory.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
 import { keylessLane } from "../timing/lane.ts";
+import { waitForEarlierWrites } from "./earlier-writes.ts";
 import { rowSpecOf } from "./row-options.ts";
-import { toScanSpec, waitForEarlierWrites } from "./scan.ts";
-import { bucketPages } from "./scan-pages.ts";
+import { toScanSpec } from "./scan.ts";
+import { type BucketScan, bucketPages } from "./scan-pages.ts";
 
-/** Runs as one queued call, so that the `close` of a database waits for its last page. */
-export function countKeys(
-  deps: ClientDeps,
+/** Checks the options of a `count`. */
+export function countSpecOf(
   bucket: string,
   options: CountOptions,
   keyEncoding: KeyEncoding,
-): Promise<number> {
+): BucketScan {
   const spec = toScanSpec(bucket, options);
-  const scan = {
-    ...spec,
-    ...rowSpecOf(bucket, spec.range, options, keyEncoding),
-    keysOnly: true,
-    countOnly: true,
-  };
+  const rowSpec = rowSpecOf(bucket, spec.range, options, keyEncoding);
+  return Object.assign(spec, { bucket, keysOnly: true, countOnly: true }, rowSpec);
+}
+
+/**
+ * Runs as one queued call, so that the `close` of a database waits for its last page. `countLocally` is called
+ * after the client's earlier writes, and returns undefined if the count needs requests.
+ */
+export function countKeys(
+  deps: ClientDeps,
+  scan: BucketScan,
+  countLocally?: () => Promise<number | undefined> | number | undefined,
+): Promise<number> {
   const run = async (queued: QueuedCall): Promise<number> => {
     if (scan.limit === 0) return 0;
-    await waitForEarlierWrites(deps, scan, bucket, queued);
-    let count = 0;
-    for await (const page of bucketPages(deps, scan, bucket)) {
-      count += keyCountOf(page);
-      // A node in this process can reply in a microtask, so the pages would block the event loop.
-      if (page.next !== undefined) await new Promise<void>((resolve) => setImmediate(resolve));
-    }
-    return count;
+    await waitForEarlierWrites(deps, scan, scan.bucket, queued);
+    return (await countLocally?.()) ?? countPages(deps, scan);
   };
   const call = { keys: undefined, access: "read", lane: keylessLane, bytes: listingBytes } as const;
   return deps.queue.run({ ...call, limits: scan }, { run });
+}
+
+async function countPages(deps: ClientDeps, scan: BucketScan): Promise<number> {
+  let count = 0;
+  for await (const page of bucketPages(deps, scan, scan.bucket)) {
+    count += keyCountOf(page);
+    // A node in this process can reply in a microtask, so the pages would block the event loop.
+    if (page.next !== undefined) await new Promise<void>((resolve) => setImmediate(resolve));
+  }
+  return count;
 }

@@ -19,13 +19,14 @@ import type { PendingClear } from "../client-deps.ts";
 import { NameRange } from "../convert/key-names.ts";
 import { logIdOf } from "../convert/results.ts";
 import type { KeyScope } from "../key-scope.ts";
-import { KeyRequests } from "../keys/key-requests.ts";
+import { requestsOf } from "../keys/executor-requests.ts";
 import { enclosingCall } from "../queue/caller-functions.ts";
 import { placeholderOf, placeholderSuffix } from "../queue/entry-guards.ts";
 import { listingBytes } from "../queue/queue-memory.ts";
 import type { QueuedCall } from "../queue/queued-call.ts";
 import { keylessLane, laneOf } from "../timing/lane.ts";
-import { toScanSpec, waitForEarlierWrites } from "./scan.ts";
+import { waitForEarlierWrites } from "./earlier-writes.ts";
+import { toScanSpec } from "./scan.ts";
 import { bucketPages, type ScanSpec } from "./scan-pages.ts";
 
 let deletionCount = 0;
@@ -65,7 +66,6 @@ export class LogDeletion implements PendingClear {
     const spec = { lane: keylessLane, bytes: listingBytes, limits: this.#scan, isInBatch: true };
     const keys = new Map([[this.name, true]]);
     if (upTo === undefined) keys.set(headName, true);
-    queue.startPostponedReads();
     const plan =
       upTo === undefined
         ? undefined
@@ -110,7 +110,7 @@ export class LogDeletion implements PendingClear {
   #logStore(): LogStore {
     const [scope, scan] = [this.#scope, this.#scan];
     const { deps, bucket } = scope;
-    const requests = new KeyRequests(bucket, deps);
+    const requests = requestsOf(bucket, deps);
     const send = async <T>(isWrite: boolean, run: (call: QueuedCall) => Promise<T>): Promise<T> => {
       const spec = {
         keys: undefined,

@@ -46,7 +46,8 @@ import type { KeyScope } from "../key-scope.ts";
 import type { CallLimits } from "../queue/call-queue.ts";
 import { listingBytes, watchBytes } from "../queue/queue-memory.ts";
 import type { LogReader, ReadLogOptions } from "../transaction-api.ts";
-import { admitListing, toScanSpec, waitForEarlierWrites } from "./scan.ts";
+import { waitForEarlierWrites } from "./earlier-writes.ts";
+import { admitListing, toScanSpec } from "./scan.ts";
 import { bucketPages } from "./scan-pages.ts";
 
 type Step = IteratorResult<[number, unknown], undefined>;

@@ -9,18 +9,17 @@ import { invalidArgument } from "../../errors.ts";
 import { type Key, keyOf } from "../../model/base/key.ts";
 import { describeRange } from "../../model/base/key-range.ts";
 import { keyBytesMax } from "../../model/base/limits.ts";
-import type { ScanSpec } from "./scan-pages.ts";
-
-type BucketScan = ScanSpec & { readonly bucket: string };
+import type { BytesInput } from "../api.ts";
+import type { BucketScan } from "./scan-pages.ts";
 
 const checksumBytes = 6;
 
 /** `after` is undefined at the start of the scan. */
 export function formatCursor(
   { bucket, range, reverse }: BucketScan,
-  after: Key | undefined,
+  after: BytesInput | undefined,
 ): string {
-  const key = after?.bytes ?? new Uint8Array(0);
+  const key = typeof after === "object" ? after : Buffer.from(after ?? "");
   const hash = createHash("sha256").update(`${bucket}\0${describeRange(range, reverse)}\0`);
   const checksum = hash.update(key).digest().subarray(0, checksumBytes);
   return Buffer.concat([checksum, key]).toString("base64url");
@@ -34,7 +33,7 @@ export function parseCursor(scan: BucketScan, cursor: unknown): Key | undefined 
   }
   const key = new Uint8Array(Buffer.from(cursor, "base64url").subarray(checksumBytes));
   const after = key.length > 0 && key.length <= keyBytesMax ? keyOf(scan.bucket, key) : undefined;
-  if (formatCursor(scan, after) === cursor) return after;
+  if (formatCursor(scan, after?.bytes) === cursor) return after;
   throw invalidArgument(
     "invalid cursor; pass the `cursor` of a scan with the same bucket and prefix, bounds and direction. To start after a key, pass gt or lt",
   );

@@ -34,6 +34,8 @@ export interface ScanSpec extends Omit<Listing, "bucket"> {
   readonly signal: AbortSignal | undefined;
 }
 
+export type BucketScan = ScanSpec & { readonly bucket: string };
+
 const prefetchPartitions = 8;
 
 /** With the default timeout, a page waits up to a minute while nodes build their key indexes. */

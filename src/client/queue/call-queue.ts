@@ -49,6 +49,7 @@ import {
   runFunctionOf,
   warnAboutSlowFunction,
 } from "./caller-functions.ts";
+import { placeholderOf } from "./entry-guards.ts";
 import { currentPool, type FunctionPool } from "./function-pools.ts";
 import { KeyHolds } from "./key-holds.ts";
 import { batchOf, functionAhead, hasWriteBefore, KeyOrder, queuesWrittenBy } from "./key-order.ts";
@@ -104,15 +105,16 @@ const checkedCallsPerMs = 1_000;
  * for it has used this fraction of its timeout, so that no call fails because of one.
  */
 const passFraction = 0.75;
-/** Further pages wait for room. This limits the time for which one turn blocks the event loop. */
-const pageCostMax = 1_024;
+/**
+ * A lane has no room while this many of its keys wait for a commit of the executor, and one turn starts this
+ * many calls on the executor. That limits the time for which a queued burst blocks the event loop.
+ */
+const executedKeysMax = 1_024;
 const pointerBytes = 8;
 
 export class CallQueue {
   /** Throws to refuse a call before it is queued. */
   checkCall: ((spec: CallSpec) => void) | undefined;
-  /** Each function queues the reads of an earlier call that has postponed them (reads/read-many.ts). */
-  readonly postponedReads = new Set<() => void>();
   readonly #dispatcher: CallDispatcher;
   readonly #timeoutMs: number | undefined;
   readonly #callsMax: number;
@@ -120,8 +122,8 @@ export class CallQueue {
   readonly #lanes = Array.from({ length: laneCount }, () => ({
     ready: new ReadyCalls(),
     memory: newCallMemory(isExemptNestedCall),
-    /** The total cost of the calls that wait in `waitForPage`. */
-    pageCost: 0,
+    /** The keys whose results wait for a commit of the executor. */
+    executedCount: 0,
   }));
   readonly #pools: FunctionPool[] = [];
   /** When a call with a function was last served, on the call clock. */
@@ -143,6 +145,10 @@ export class CallQueue {
   #pendingCount = 0;
   /** The waiting calls that count against `requestsMax`. */
   #countedCalls = 0;
+  /** The sum of the lanes' `executedCount`. */
+  #executedCount = 0;
+  /** The calls that have left the call order in `releaseKeys`, since the queue last started calls. */
+  #releasedCount = 0;
   #nextLane = 0;
   #isStartScheduled = false;
   #nextCheckAt = Number.POSITIVE_INFINITY;
@@ -196,20 +202,35 @@ export class CallQueue {
     return this.#dispatcher.progress[lane]!;
   }
 
-  /**
-   * Whether a call of the key may skip the queue: no call of that key is pending, and none waits for
-   * room in the lane.
-   */
-  mayBypass(name: string, lane: number): boolean {
-    return !this.#isClosed && this.#lanes[lane]!.ready.size === 0 && !this.#order.has(name);
+  /** Whether a new call may skip the queue: the queue would admit it, and no call waits for room in the lane. */
+  mayBypass(lane: number): boolean {
+    const { ready, memory } = this.#lanes[lane]!;
+    if (ready.size > 0 || memory.isFull || this.#isAtCallsMax) return false;
+    return lane < keylessLane || this.checkCall === undefined;
+  }
+
+  /** Whether the queue has no call that a new call of the key must follow. */
+  isFree(name: string): boolean {
+    if (this.#order.keyCount === 0) return true;
+    const placeholder = placeholderOf(name);
+    return !this.#order.has(name) && (placeholder === undefined || !this.#order.has(placeholder));
+  }
+
+  get hasWrites(): boolean {
+    return this.#order.hasWrites;
+  }
+
+  /** Whether the queue would start a further call of a batch now. */
+  hasRoomForBatch(lane: number): boolean {
+    return this.mayBypass(lane) && this.#hasRoom(lane);
   }
 
   hasCallOf(name: string): boolean {
     return this.#order.has(name);
   }
 
-  /** Whether writes of keys without a call may skip the queue. A failed transaction could still undo them. */
-  get mayWriteDirectly(): boolean {
+  /** False while a failed transaction could still undo a write. Only the dispatcher delays such writes. */
+  get mayUseExecutor(): boolean {
     return !this.#isClosed && !this.#dispatcher.hasAbandonedTransactions;
   }
 
@@ -221,7 +242,6 @@ export class CallQueue {
   /** Runs the task in its turn. Throws synchronously if the call is refused. */
   run<T>(spec: CallSpec, task: Task<T>): Promise<T> {
     const { keys, access, lane, limits, isInBatch = false } = spec;
-    if (access !== "read") this.startPostponedReads();
     const now = performance.now();
     const deadline =
       spec.deadline ?? this.#newDeadline(limits, now, isInBatch && access !== "read");
@@ -248,12 +268,56 @@ export class CallQueue {
     return result;
   }
 
-  /** Call before anything that must follow the earlier reads. `run` does so for a write. */
-  startPostponedReads(): void {
-    if (this.postponedReads.size === 0) return;
-    const starts = [...this.postponedReads];
-    this.postponedReads.clear();
-    for (const start of starts) start();
+  /** Throws if a call that has not written must stop. */
+  checkMayContinue(signal: AbortSignal | undefined): void {
+    if (this.#isClosed) throw closedError();
+    if (signal?.aborted) throw abortedError(signal, "no");
+  }
+
+  /** Adds a running call without keys or a task, with the default timeout. End it with `succeed`. */
+  track(lane: number): QueuedCall {
+    const { clock } = this.#dispatcher;
+    const now = performance.now();
+    clock.retain(now);
+    const deadline = new Deadline(clock, now, deadlineMsDefault, false);
+    const call = new QueuedCall(noTask, "read", lane, deadline, undefined);
+    call.state = "running";
+    call.sequence = this.#sequence++;
+    call.resolve = ignore;
+    this.#pendingCount += 1;
+    return call;
+  }
+
+  /** Counts the keys and the memory of a result that waits for a commit. Both are negative once it has ended. */
+  countExecuted(lane: number, count: number, bytes: number): void {
+    this.#lanes[lane]!.executedCount += count;
+    this.#lanes[lane]!.memory.add(bytes);
+    this.#executedCount += count;
+    if (count < 0) this.#scheduleStart();
+  }
+
+  /** As a reply does, a commit restarts the default timeouts of the calls that wait for room. */
+  recordProgress(lane: number): void {
+    this.progressOf(lane).recordReply(this.#now(), 0);
+  }
+
+  /** Lets the later calls of its keys start, once the executor has run the last step of a call. */
+  releaseKeys(call: QueuedCall): void {
+    this.#releasedCount += 1;
+    this.#order.delete(call, this.#now);
+  }
+
+  /** Returns the deadline of a call that has skipped the queue, or that is running, unless that is the default timeout. */
+  hardDeadlineOf(limits: CallLimits & Pick<CallSpec, "deadline">): Deadline | undefined {
+    if (limits.deadline !== undefined) return limits.deadline.isHard ? limits.deadline : undefined;
+    return (limits.timeoutMs ?? this.#timeoutMs) === undefined
+      ? undefined
+      : this.#newDeadline(limits);
+  }
+
+  get #isAtCallsMax(): boolean {
+    const count = this.#dispatcher.pendingCount + this.#countedCalls + this.#executedCount;
+    return count >= this.#callsMax;
   }
 
   #newDeadline({ timeoutMs }: CallLimits, now = performance.now(), restarts = false): Deadline {
@@ -264,8 +328,7 @@ export class CallQueue {
 
   /** Returns the error for a new call or batch, if the queue is full. */
   checkRoom(lane: number, counts = true): Error | undefined {
-    const isFull = counts && this.#dispatcher.pendingCount + this.#countedCalls >= this.#callsMax;
-    if (!isFull) return this.memoryOf(lane).refusal();
+    if (!counts || !this.#isAtCallsMax) return this.memoryOf(lane).refusal();
     const message = `${this.#callsMax} calls are pending; wait for some to finish, or raise requestsMax`;
     return this.#refusal("OVERLOADED", message);
   }
@@ -318,25 +381,6 @@ export class CallQueue {
     if (call.hasRunningBytes && wasServed) this.#functionServedAt = this.#now();
     this.#end(call, wasServed && !isKeyLocked ? this.#now : () => call.deadline.startedAt);
     call.reject(error);
-  }
-
-  /**
-   * Waits for a page that the node in this thread writes without a request. As a request does, the page
-   * takes room in the call's lane, and its result restarts the timeouts of the waiting calls. A key with
-   * a small value has a `cost` of 1.
-   */
-  async waitForPage<T>({ lane, signal }: QueuedCall, page: Promise<T>, cost = 0): Promise<T> {
-    const startedAt = this.#now();
-    this.#lanes[lane]!.pageCost += cost;
-    try {
-      const result = await untilAborted(page, signal, "maybe");
-      const time = this.#now();
-      this.progressOf(lane).recordReply(time, time - startedAt);
-      return result;
-    } finally {
-      this.#lanes[lane]!.pageCost -= cost;
-      this.#scheduleStart();
-    }
   }
 
   /** Runs the function of a `modify` or `update`. Its time does not count towards the timeout. */
@@ -428,7 +472,6 @@ export class CallQueue {
 
   /** Resolves once all calls made so far have ended. */
   waitForCalls(): Promise<void> {
-    this.startPostponedReads();
     const sequence = this.#sequence;
     let count = this.#pendingCount;
     return new Promise((resolve) => {
@@ -479,8 +522,11 @@ export class CallQueue {
 
   #hasRoom(lane: number): boolean {
     const dispatcher = this.#dispatcher;
-    if (this.#lanes[lane]!.pageCost >= pageCostMax) return false;
-    return !dispatcher.isSaturated(lane) && 2 * dispatcher.pendingCount < this.#callsMax;
+    if (this.#lanes[lane]!.executedCount >= executedKeysMax) return false;
+    return (
+      !dispatcher.isSaturated(lane) &&
+      2 * (dispatcher.pendingCount + this.#executedCount) < this.#callsMax
+    );
   }
 
   #onUnblocked(call: QueuedCall): void {
@@ -537,13 +583,16 @@ export class CallQueue {
     if (this.#isStartScheduled || this.#waiting.size === 0) return;
     this.#isStartScheduled = true;
     setImmediate(() => {
+      this.#releasedCount = 0;
       this.#startReady(performance.now());
       this.#isStartScheduled = false;
+      if (this.#releasedCount >= executedKeysMax) this.#scheduleStart();
     });
   }
 
   #startReady(now: number): void {
     for (let lane = this.#nextLane, idle = 0; idle < laneCount; lane = (lane + 1) % laneCount) {
+      if (this.#releasedCount >= executedKeysMax) return;
       const call = this.#hasRoom(lane) ? this.#lanes[lane]!.ready.next() : undefined;
       idle = call === undefined ? idle + 1 : 0;
       if (call === undefined) continue;
@@ -697,6 +746,8 @@ export class CallQueue {
 }
 
 const noTask: Task<void> = { run: () => Promise.resolve() };
+
+function ignore(): void {}
 
 function msUntilPass(deadline: Deadline, now: number): number {
   return deadline.remainingMs(now) - (1 - passFraction) * deadline.timeoutMs;

@@ -37,6 +37,10 @@ export class KeyOrder {
     return this.#queues.size;
   }
 
+  get hasWrites(): boolean {
+    return this.#writeCount > 0;
+  }
+
   has(name: string): boolean {
     return this.#queues.has(name);
   }

@@ -1,13 +1,19 @@
 /** A queued read of one key. It takes half the memory of the equivalent closures. */
+
 import type { ListMemory } from "../../../native-free-engine/base/list-memory.ts";
-import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
+import { type ValueCodec, viewCodec } from "../../../native-free-engine/base/value-encoding.ts";
 import type { BytesInput, Found, GetOptions } from "../api.ts";
 import { keyOfName } from "../convert/key-names.ts";
+import { decodeFound } from "../convert/results.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import type { UpdateTarget } from "../updates/update.ts";
 
 /** `key` is the key as the caller passed it. */
 export type ConvertRead<T> = (found: Found, key: BytesInput, codec: ValueCodec) => T;
+
+/** The conversion of a plain `get`. */
+export const decoded: ConvertRead<Found<unknown>> = (found, key, codec) =>
+  codec === viewCodec ? found : decodeFound(found, codec, key);
 
 export class ReadTask<T> implements Task<T> {
   readonly #target: UpdateTarget;
@@ -53,11 +59,12 @@ export function countingValues(
   return (found, key, codec) => {
     memory.check();
     const converted = convert(found, key, codec);
-    const decoded = converted.values[0];
-    for (const bytes of found.values) {
-      if (ArrayBuffer.isView(decoded)) memory.addValue(bytes);
-      else memory.addDecoded(bytes, decoded);
-    }
+    for (const bytes of found.values) countValue(memory, bytes, converted.values[0]);
     return converted;
   };
+}
+
+export function countValue(memory: ListMemory, bytes: Uint8Array, value: unknown): void {
+  if (ArrayBuffer.isView(value)) memory.addValue(bytes);
+  else memory.addDecoded(bytes, value);
 }

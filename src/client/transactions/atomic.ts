@@ -54,7 +54,7 @@ export async function runAtomic(
     codec: atIndex(index, () => checkedCodec(valueEncoding, codec)),
   }));
   throwIfFailed(checkTransactionSize(operations) ?? checkHeadWrites(operations));
-  const results = await queueOperations(scope.deps, operations, options);
+  const results = await scope.runOperations(operations, options);
   return results.map((result, index) => {
     try {
       return decodeResult(sent[index]!, result);
@@ -82,7 +82,7 @@ export async function runAppend(
 ): Promise<number> {
   const operations = [encodeOperation(scope, input, scope.codec)];
   try {
-    return (await queueOperations(scope.deps, operations, options))[0]!.count!;
+    return (await scope.runOperations(operations, options))[0]!.count!;
   } catch (error) {
     throw withKeyOfOperation(error, operations);
   }

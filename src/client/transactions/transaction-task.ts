@@ -71,10 +71,26 @@ export class TransactionTask implements Task<readonly OperationResult[]> {
     this.#calledAt = this.#deps.queue.time;
   }
 
-  run(first: QueuedCall): undefined {
+  run(first: QueuedCall): Promise<readonly OperationResult[]> | undefined {
+    const executed = this.#tryExecutor(first);
+    if (executed !== undefined) return executed;
     // Alone, a read-only transaction needs no locks.
     const parts = first.access === "read" ? [] : this.#takeBatch(first);
     void (parts.length > 1 ? this.#runBatch(parts) : this.#runAlone(first));
+    return undefined;
+  }
+
+  /** The executor needs no batch, because the next transaction of the same keys can start at once. */
+  #tryExecutor(call: QueuedCall): Promise<readonly OperationResult[]> | undefined {
+    const { executor, queue } = this.#deps;
+    const { operations } = this;
+    const node = executor?.nodeFor(operations[0]!.key.bucket, call);
+    if (executor === undefined || node === undefined) return undefined;
+    const rerun = async (): Promise<readonly OperationResult[]> =>
+      this.#tryExecutor(call) ?? (await this.#send(call, operations)).results;
+    const results = executor.runOperations(node, operations, { limits: call, bytes: 0, rerun });
+    if (results !== undefined) queue.releaseKeys(call);
+    return results;
   }
 
   async #runAlone(call: QueuedCall): Promise<void> {

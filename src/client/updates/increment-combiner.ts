@@ -1,6 +1,6 @@
 /** Combines a client's waiting increments of one key into one write of their sum. */
 import type { Outcome } from "../keys/degraded.ts";
-import { KeyUpdate } from "./update.ts";
+import { incrementOf, KeyUpdate } from "./update.ts";
 import { batchByShare, type Combiner } from "./update-batch.ts";
 
 /** A larger increment is sent alone, so that its overflow fails no other call. */
@@ -10,6 +10,9 @@ const combinedMagnitudeMax = 2 ** 52;
 
 /** Derives the total of each call from the last one. */
 export const incrementCombiner: Combiner<number, Outcome<number>> = {
+  bytesOf: () => 0,
+  updateOf: incrementOf,
+  resultOf: (_stored, total) => ({ value: total }),
   startBatch: batchByShare((by) =>
     Math.abs(by) > combinedByMax ? Number.POSITIVE_INFINITY : Math.abs(by) / combinedMagnitudeMax,
   ),

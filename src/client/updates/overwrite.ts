@@ -6,6 +6,7 @@
  * Writes to a consistent bucket are not combined, because each needs a version of its own.
  */
 
+import { replacementOf } from "../../calls/writes.ts";
 import { checkedCondition } from "../convert/input.ts";
 import { withoutVersion } from "../convert/results.ts";
 import { KeyUpdate, type Overwritten } from "./update.ts";
@@ -13,6 +14,10 @@ import type { Combiner } from "./update-batch.ts";
 
 /** A change is the new value. Undefined deletes the key. */
 export const overwriteCombiner: Combiner<Uint8Array | undefined, Overwritten> = {
+  bytesOf: (value) => value?.length ?? 0,
+  updateOf: (value, options) => replacementOf(value, options, checkedCondition(options)),
+  resultOf: (stored, count, { kind }) =>
+    kind === "delete" ? { ...stored, existed: count > 0 } : stored,
   startBatch: (first) => (next) => {
     if (first.target.requests.isConsistent) return false;
     if (checkedCondition(first.options) ?? checkedCondition(next.options)) return false;

@@ -21,7 +21,7 @@ import { checkedValue, isOptionsObject } from "../convert/input.ts";
 import { withKey } from "../convert/key-errors.ts";
 import { withoutVersion } from "../convert/results.ts";
 import { applyPatch } from "./graph-patch.ts";
-import { KeyUpdate } from "./update.ts";
+import { KeyUpdate, patchOf } from "./update.ts";
 import { batchByShare, type Combiner } from "./update-batch.ts";
 
 /** Halving fewer refused patches than this takes no more time than a read of the object. */
@@ -143,6 +143,10 @@ function objectText(fields: Patch["fields"]): string {
 
 /** Writes the last value that the patches give each field. */
 export const patchCombiner: Combiner<Patch, Stored> = {
+  // A patch holds its fields as text and as bytes.
+  bytesOf: ({ bytes }) => 2 * bytes.length,
+  updateOf: ({ bytes }, options) => patchOf(bytes, options),
+  resultOf: (stored) => stored,
   startBatch: batchByShare(({ fields, bytes }) =>
     Math.max(fields.size / fieldsMax, bytes.length / valueBytesMax),
   ),

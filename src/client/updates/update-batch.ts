@@ -8,14 +8,22 @@
  * then sent as one increment of 5. The reply has the total 6, so they return 3 and 6.
  */
 
-import type { Conditions, IncrementOptions } from "../api.ts";
+import type { Update } from "../../model/updates/update.ts";
+import type { Conditions, IncrementOptions, Stored } from "../api.ts";
 import { abortedError } from "../dispatch/call.ts";
 import type { QueuedCall, Task } from "../queue/queued-call.ts";
 import { AbortWatch } from "../timing/abort-watch.ts";
 import type { UpdateTarget } from "./update.ts";
 
-/** Describes how one kind of write is combined. */
+export type UpdateOptions = IncrementOptions & Conditions;
+
+/** Describes one kind of write: how the executor runs it alone, and how waiting calls are combined. */
 export interface Combiner<Change, Result> {
+  /** The memory that a waiting change holds. */
+  bytesOf(change: Change): number;
+  updateOf(change: Change, options: UpdateOptions): Update;
+  /** `count` is that of `UpdateResult`. */
+  readonly resultOf: (stored: Stored, count: number, update: Update) => Result;
   /** Returns a function that adds a later change to the batch of `first`, or returns false. */
   startBatch(
     first: CombinableTask<Change, Result>,
@@ -37,7 +45,7 @@ export class CombinableTask<Change, Result> implements Task<Result> {
   readonly isInternal = true;
   readonly target: UpdateTarget;
   readonly change: Change;
-  readonly options: IncrementOptions & Conditions;
+  readonly options: UpdateOptions;
   readonly #combiner: Combiner<Change, Result>;
 
   constructor(

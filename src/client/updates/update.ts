@@ -133,18 +133,13 @@ export class KeyUpdate {
       (this.#bucketOrSession.isConsistent || isFromConsistentKey(checkedContext(context)!))
     )
       return { value: await this.#incrementIfUnchanged(by) };
-    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
-    const update = { kind: "increment", by, initialTtlMs, ...wireExpiryOf(this.#options) } as const;
-    const { count, stored } = await this.#applyAtOwner(update);
+    const { count, stored } = await this.#applyAtOwner(incrementOf(by, this.#options));
     return { value: count, degraded: stored.degraded };
   }
 
   /** `fields` is a JSON object. */
   async patch(fields: Uint8Array): Promise<Stored> {
-    const initialTtlMs = toWireTtl(this.#options.initialTtlMs);
-    const [condition, expiry] = [checkedCondition(this.#options), wireExpiryOf(this.#options)];
-    const update = { kind: "patch", fields, condition, initialTtlMs, ...expiry } as const;
-    return (await this.#applyAtOwner(update)).stored;
+    return (await this.#applyAtOwner(patchOf(fields, this.#options))).stored;
   }
 
   /** Reads the key at the owner that applies its updates. Another replica may lack the latest ones. */
@@ -252,6 +247,18 @@ export class KeyUpdate {
     const value = expiresAt === undefined ? undefined : Math.max(1, expiresAt - wallTime());
     return { value, degraded: found.degraded };
   }
+}
+
+export function incrementOf(by: number, options: IncrementOptions): Update {
+  const initialTtlMs = toWireTtl(options.initialTtlMs);
+  const { ttlMs, expiresAt } = wireExpiryOf(options);
+  return { kind: "increment", by, initialTtlMs, ttlMs, expiresAt };
+}
+
+export function patchOf(fields: Uint8Array, options: IncrementOptions): Update {
+  const initialTtlMs = toWireTtl(options.initialTtlMs);
+  const [condition, { ttlMs, expiresAt }] = [checkedCondition(options), wireExpiryOf(options)];
+  return { kind: "patch", fields, condition, initialTtlMs, ttlMs, expiresAt };
 }
 
 /** The function must not run again if an earlier attempt may have stored its result. */

@@ -3,6 +3,7 @@
 import { validateKey } from "../../core/requests/validate.ts";
 import { keyOf } from "../../model/base/key.ts";
 import { rowPrefixOf } from "../../model/base/rows.ts";
+import type { KeyOperation } from "../../model/updates/atomic.ts";
 import { type Command, isKeyCommand, isWrite, type Result } from "../../protocol/commands.ts";
 import type { KeySampler } from "../metrics/key-sampler.ts";
 
@@ -32,11 +33,7 @@ export function sampleCommand(sampler: KeySampler, command: Command, result: Res
         sampler.record(true, command.key.bucket, command.key.bytes);
       break;
     case "atomic":
-      if (command.redis !== undefined) break;
-      // A check repeats a read that was counted already.
-      for (const { key, update, condition } of command.operations)
-        if (update !== undefined || condition === undefined)
-          sampler.record(update !== undefined, key.bucket, key.bytes);
+      if (command.redis === undefined) sampleOperations(sampler, command.operations);
       break;
     case "range":
       if (command.keys !== undefined) {
@@ -49,6 +46,13 @@ export function sampleCommand(sampler: KeySampler, command: Command, result: Res
     default:
       command.kind satisfies "scan" | "changes" | "admin";
   }
+}
+
+export function sampleOperations(sampler: KeySampler, operations: readonly KeyOperation[]): void {
+  // A check repeats a read that was counted already.
+  for (const { key, update, condition } of operations)
+    if (update !== undefined || condition === undefined)
+      sampler.record(update !== undefined, key.bucket, key.bytes);
 }
 
 /** A failed command may have a key of any size, or a bucket name of any length. */

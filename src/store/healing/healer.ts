@@ -157,6 +157,11 @@ export class Healer {
     return this.#state.store.newestRecords;
   }
 
+  /** Undefined while the store is being replaced. */
+  get reads(): Store["reads"] | undefined {
+    return this.#queuedWork === undefined ? this.#state.store.reads : undefined;
+  }
+
   deliverOutcomes(): void {
     this.#state.store.deliverOutcomes();
   }

@@ -9,9 +9,10 @@ import type { Random } from "../../../src/model/base/random.ts";
 import { signContext, verifyContext } from "../../../src/protocol/codec/signed-context.ts";
 import { clientLimits } from "../../../src/server/connections/client-connection.ts";
 import { Clients } from "../../../src/server/connections/clients.ts";
-import { DirectReads } from "../../../src/server/direct-reads.ts";
+import { InProcessCalls } from "../../../src/server/in-process-calls.ts";
 import type { IncomingConnection } from "../../../src/server/listener/listener.ts";
 import { type Log, silentLog } from "../../../src/server/logging/log.ts";
+import { NodeCounters } from "../../../src/server/metrics/counters.ts";
 import { createProtocolStats } from "../../../src/server/metrics/request-metrics.ts";
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import { KeepAlive } from "../../../src/transport/keep-alive.ts";
@@ -22,13 +23,14 @@ import type { SimCluster } from "../harness/cluster.ts";
 import { costOfFrame } from "../harness/cpu-costs.ts";
 import { EventLoop } from "../harness/event-loop.ts";
 import { type Host, runEvent, type SimIncarnation } from "../harness/host.ts";
+import { failingAtExit } from "./failing-commits.ts";
 import { SimSocket, type Stream } from "./sockets.ts";
 import { type TimerGate, VirtualGlobals } from "./virtual-globals.ts";
 
 interface Listener {
   readonly clients: Clients;
   readonly requests: RequestService;
-  readonly directReads: DirectReads;
+  readonly inProcessCalls: InProcessCalls;
   readonly gate: TimerGate;
   /** Each function closes one connection, as the kernel does when the process ends. */
   readonly resets: (() => void)[];
@@ -112,7 +114,7 @@ export class ClientNetwork {
     const client = await openClient(endpoints, options, undefined, {
       dial: (to) => this.#dial(to),
       // Every second client stands for the opener that runs the node.
-      ...(this.#openClients.length % 2 === 0 && { directReader: () => this.#directReader() }),
+      ...(this.#openClients.length % 2 === 0 && { localNode: () => this.#localNode() }),
     });
     this.#openClients.push(client);
     return client;
@@ -166,10 +168,10 @@ export class ClientNetwork {
   }
 
   /** The node decides whether it is still a sole member. */
-  #directReader(): DirectReads | undefined {
+  #localNode(): InProcessCalls | undefined {
     const host = this.cluster.hostOf(this.cluster.serving[0] ?? 0);
     if (host?.incarnation?.driver === undefined || host.backlog !== undefined) return undefined;
-    return this.#listenerOf(host, host.incarnation).directReads;
+    return this.#listenerOf(host, host.incarnation).inProcessCalls;
   }
 
   #dial(options: DialOptions): Socket {
@@ -337,14 +339,16 @@ export class ClientNetwork {
       },
     });
     clients.setDown(incarnation.downNodes ?? []);
-    const directReads = new DirectReads({
+    const resets: Listener["resets"] = [];
+    const inProcessCalls = new InProcessCalls({
+      executor: failingAtExit(incarnation.executor, (fail) => resets.push(fail)),
+      reads: () => incarnation.store.reads,
       requests,
       stats: createProtocolStats("native"),
+      counters: new NodeCounters(),
       core: incarnation.node,
-      store: incarnation.store,
-      clock: incarnation.clock,
     });
-    const listener: Listener = { clients, requests, directReads, gate, resets: [] };
+    const listener: Listener = { clients, requests, inProcessCalls, gate, resets };
     this.#listeners.set(incarnation, listener);
     return listener;
   }

@@ -1,5 +1,5 @@
-/** A sole member deletes each page of a `clear` with one store operation, for a client in its own thread. */
-import { expect, test } from "vitest";
+/** A sole member deletes the keys of a `clear` on its executor, without requests, for a client in its own thread. */
+import { expect, test, vi } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import { keyOf } from "../../../src/model/base/key.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
@@ -18,27 +18,23 @@ function runSole(body: (s: BucketScenario, bucket: Bucket<unknown>) => Promise<v
   });
 }
 
-/** Collects the number of keys of each write that the node sends to its store. */
-function recordWrites({ cluster }: BucketScenario, onPage = (): void => {}): string[] {
-  const writes: string[] = [];
-  cluster.beforeEffect = (node, effect) => {
-    if (node !== 1 || effect.kind !== "store") return;
-    const { work } = effect;
-    if (work.kind === "replicate") writes.push(`${work.writes.length} alone`);
-    if (work.kind !== "replace-batch") return;
-    writes.push(`${work.writes.length} together`);
-    onPage();
-  };
-  return writes;
+/** Returns a function that lists the keys which the executor has been asked to delete without a request. */
+function recordDeletes({ cluster }: BucketScenario): () => string[] {
+  const spy = vi.spyOn(cluster.hostOf(1)!.incarnation!.executor, "update");
+  return () =>
+    spy.mock.calls.flatMap(([key, { kind }]) =>
+      kind === "delete" ? `${Buffer.from(key.bytes)}` : [],
+    );
 }
 
 /** Starts a clear, and returns once its page waits for a disk whose syncs take `syncMs`. */
 async function startSlowClear(s: BucketScenario, clear: () => Promise<number>, syncMs: number) {
-  const writes = recordWrites(s);
+  const deletes = recordDeletes(s);
+  const earlierCount = deletes().length;
   s.cluster.setSyncDelay(1, syncMs);
   const outcome = clear().catch(({ code, applied }) => ({ code, applied }));
-  await s.cluster.runUntil(() => writes.length > 0);
-  return { outcome, writes };
+  await s.cluster.runUntil(() => deletes().length > earlierCount);
+  return { outcome, deletes };
 }
 
 async function valuesOf(s: BucketScenario, bucket: Bucket<unknown>): Promise<unknown[]> {
@@ -47,12 +43,12 @@ async function valuesOf(s: BucketScenario, bucket: Bucket<unknown>): Promise<unk
 
 const absent = names.map(() => undefined);
 
-test("a clear writes each page once, counts its keys, and lets later versions rise", () =>
+test("a clear deletes each key once, counts its keys, and lets later versions rise", () =>
   runSole(async (s, bucket) => {
     const { version } = await s.settle(bucket.set("b", 2));
-    const writes = recordWrites(s);
+    const deletes = recordDeletes(s);
     expect(await s.settle(bucket.clear({ gte: "b" }))).toBe(3);
-    expect(writes).toEqual(["3 together"]);
+    expect(deletes()).toEqual(["b", "c", "d"]);
     expect(await valuesOf(s, bucket)).toEqual([1, undefined, undefined, undefined]);
     await expect(s.settle(bucket.set("b", 3, { ifVersion: version }))).rejects.toMatchObject({
       code: "PRECONDITION_FAILED",
@@ -65,20 +61,10 @@ test("a clear does not count a key that the index lists without a value", () =>
     const { engine } = s.cluster.hostOf(1)!.incarnation!;
     const indexKey = encodeIndexKey(keyOf(s.kind, Buffer.from("stale"))).slice();
     await s.settle(engine.put(indexKey, new Uint8Array(0)));
-    const writes = recordWrites(s);
+    const deletes = recordDeletes(s);
     expect(await s.settle(bucket.clear())).toBe(4);
-    expect(writes).toEqual(["5 together"]);
+    expect(deletes()).toEqual(names);
     expect(await valuesOf(s, bucket)).toEqual(absent);
-  }));
-
-test("a clear reads large values a few at a time", () =>
-  runSole(async (s, bucket) => {
-    const value = "v".repeat(132 << 10);
-    for (let i = 0; i < 40; i++) await s.settle(bucket.set(`large/${i}`, value));
-    const writes = recordWrites(s);
-    expect(await s.settle(bucket.clear({ prefix: "large/" }))).toBe(40);
-    expect(writes).toEqual(["40 together", "8 together"]);
-    expect(await s.settle(bucket.count())).toBe(names.length);
   }));
 
 test("a watch reports each key of a page as deleted", () =>
@@ -102,7 +88,9 @@ test("a tombstone keeps the receipt of another client's write", () =>
     const other = await s.via([1]);
     await s.settle(other.increment("a"));
     const stored = () =>
-      s.cluster.hostOf(1)!.incarnation!.store.readDirectly(keyOf(s.kind, Buffer.from("a")))!;
+      s.cluster
+        .hostOf(1)!
+        .incarnation!.store.newestRecords.readStored(keyOf(s.kind, Buffer.from("a")))!;
     const receiptBytes = stored().receipts!.length;
     await s.settle(bucket.clear());
     expect(stored().siblings).toEqual([]);
@@ -112,39 +100,23 @@ test("a tombstone keeps the receipt of another client's write", () =>
 test("a call during a page follows it, and deletes its key no second time", () =>
   runSole(async (s, bucket) => {
     const other = await s.via([1]);
-    const { outcome, writes } = await startSlowClear(s, () => bucket.clear(), 50);
+    const { outcome, deletes } = await startSlowClear(s, () => bucket.clear(), 50);
     const later = Promise.all([other.set("b", 2), bucket.increment("c"), bucket.get("d")]);
     await s.cluster.run(20);
     const last = bucket.get("b");
     expect(await s.settle(outcome)).toBe(4);
     await s.settle(Promise.all([later, last]));
-    expect(writes[0]).toMatch(/together/);
+    expect(deletes()).toEqual(names);
     expect(await valuesOf(s, bucket)).toEqual([undefined, 2, 1, undefined]);
   }));
 
 test("a page omits a key that the client has set since it called clear", () =>
   runSole(async (s, bucket) => {
-    const writes = recordWrites(s);
+    const deletes = recordDeletes(s);
     const [count] = await s.settle(Promise.all([bucket.clear(), bucket.set("c", 2)]));
     expect(count).toBe(4);
-    expect(writes).toContain("3 together");
+    expect(deletes().sort()).toEqual(names);
     expect(await valuesOf(s, bucket)).toEqual([undefined, undefined, 2, undefined]);
-  }));
-
-test("a page skips a key whose increment is in progress, which an ordinary delete then follows", () =>
-  runSole(async (s, bucket) => {
-    const other = await s.via([1]);
-    const requests = s.network.requestServiceOf(1)!;
-    const writes = recordWrites(s);
-    s.cluster.setSyncDelay(1, 50);
-    const increment = other.increment("a");
-    await s.cluster.runUntil(() => writes.length > 0);
-    const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
-    const results = await s.settle(requests.writePage(keys, 5_000)!);
-    expect(results.map(Boolean)).toEqual([false, true, true, true]);
-    await s.settle(increment);
-    expect(await s.settle(bucket.clear())).toBe(1);
-    expect(await valuesOf(s, bucket)).toEqual(absent);
   }));
 
 test.each([0, 0.5, 1])(
@@ -165,19 +137,20 @@ test.each([0, 0.5, 1])(
     }),
 );
 
-test("a page on a stalled disk times out or is aborted, and no read sees it before its sync", () =>
-  runSole(async (s, bucket) => {
-    const { outcome } = await startSlowClear(s, () => bucket.clear({ lt: "c" }), Infinity);
-    const controller = new AbortController();
-    const { signal } = controller;
-    const second = await startSlowClear(s, () => bucket.clear({ gte: "c", signal }), Infinity);
-    controller.abort();
-    expect(await s.settle(second.outcome)).toEqual({ code: "ABORTED", applied: "maybe" });
-    expect(await s.settle(outcome)).toEqual({ code: "WRITE_TIMEOUT", applied: "maybe" });
-    await expect(s.settle(bucket.get("a", { timeoutMs: 500 }))).rejects.toThrow();
-    s.cluster.setSyncDelay(1, 0);
-    expect(await valuesOf(s, bucket)).toEqual(absent);
-  }));
+test.each(["WRITE_TIMEOUT", "ABORTED"])(
+  "a page on a stalled disk fails with %s, and no read sees it before its sync",
+  (code) =>
+    runSole(async (s, bucket) => {
+      const controller = new AbortController();
+      const { signal } = controller;
+      const { outcome } = await startSlowClear(s, () => bucket.clear({ signal }), Infinity);
+      if (code === "ABORTED") controller.abort();
+      expect(await s.settle(outcome)).toEqual({ code, applied: "maybe" });
+      await expect(s.settle(bucket.get("a", { timeoutMs: 500 }))).rejects.toThrow();
+      s.cluster.setSyncDelay(1, 0);
+      expect(await valuesOf(s, bucket)).toEqual(absent);
+    }),
+);
 
 test("a clear on a disk without any space fails as not applied", () =>
   runSole(async (s, bucket) => {
@@ -205,21 +178,6 @@ test.each([0, 20, 60, 150])("no value returns if a join begins %i ms before a cl
   }),
 );
 
-test("a member of a larger cluster deletes no page", () =>
-  runInBucket("consistent", { nodes: 3 }, async (s) => {
-    const bucket = await s.via([1]);
-    await s.settle(bucket.setMany(names.map((name) => [name, 1] as const)));
-    const keys = names.map((name) => keyOf(s.kind, Buffer.from(name)));
-    for (const node of s.cluster.ids) {
-      const result = await s.settle(
-        new Promise((done) =>
-          s.cluster.writePage(node, { bucket: s.kind, keys, deadlineMs: 5_000, done }),
-        ),
-      );
-      expect(result).toEqual(absent);
-    }
-  }));
-
 test("a listener deletes a page only if its caller may delete every key", () =>
   runSole(async (s, bucket) => {
     async function* pages() {
@@ -241,7 +199,7 @@ test("a listener deletes a page only if its caller may delete every key", () =>
     await expect(deleteAs("read", "")).rejects.toMatchObject({ code: "FORBIDDEN", applied: "no" });
     await expect(deleteAs("write", "a")).rejects.toMatchObject({ code: "FORBIDDEN" });
     expect(await valuesOf(s, bucket)).toEqual([undefined, 1, 1, 1]);
-    const writes = recordWrites(s);
+    const deletes = recordDeletes(s);
     await deleteAs("write", "");
-    expect(writes).toEqual(["4 together"]);
+    expect(deletes()).toEqual(names);
   }));

@@ -34,17 +34,6 @@ test("a chunk whose sync outlasts its timeout reports that each write may be app
     expect(await s.settle(bucket.increment("d"))).toBe(3);
   }));
 
-test("a chunk is one write of the store, also as the first after a start", () =>
-  runInBucket("consistent", { nodes: 1 }, async (s) => {
-    const bucket = await s.via([1]);
-    const writes: string[] = [];
-    s.cluster.beforeEffect = (_, effect) => {
-      if (effect.kind === "store" && "writes" in effect.work) writes.push(effect.work.kind);
-    };
-    await s.settle(bucket.setMany(keys.map((key) => [key, 1])));
-    expect(writes).toEqual(["replace-batch"]);
-  }));
-
 test("a batch that takes longer than its timeout succeeds while its chunks make progress", () =>
   runInBucket("consistent", { nodes: 1, memtableBytes: 8 << 20 }, async (s) => {
     const bucket = await s.via([1]);
@@ -105,7 +94,7 @@ test("a chunk reports an expired value as absent, and the value does not return"
     expect(await s.settle(bucket.deleteMany(keys))).toMatchObject(
       keys.map(() => ({ ok: true, existed: false })),
     );
-    const stored = s.cluster.storeOf(1).readDirectly(keyOf(s.kind, Buffer.from("a")));
+    const stored = s.cluster.storeOf(1).newestRecords.readStored(keyOf(s.kind, Buffer.from("a")));
     expect(stored?.siblings).toEqual([]);
   }));
 
