@@ -9,6 +9,7 @@ import { isClusterError, toError } from "../errors.ts";
 import { lostViewFailure, type ViewRequest, viewLeaseMs } from "../model/base/local-reads.ts";
 import type { CommandOf, ResultOf } from "../protocol/commands.ts";
 import type { CallBackend } from "./backend.ts";
+import { retry } from "./retry.ts";
 
 /**
  * What a call does if its node has stopped, and the next node lacks the view. With `preferred`, it continues
@@ -16,6 +17,7 @@ import type { CallBackend } from "./backend.ts";
  */
 export type OneInstant = "preferred" | "required";
 
+const attemptsMax = 3;
 const renewIntervalMs = viewLeaseMs / 10;
 /** Ends the lease of a call that was garbage collected. It would otherwise be renewed forever. */
 const abandonedCalls = new FinalizationRegistry<Renewal>((renewal) => renewal.stop());
@@ -91,4 +93,11 @@ class Renewal {
     clearInterval(this.#timer);
     this.#timer = undefined;
   }
+}
+
+/** Runs a call again that has lost its view, and has returned nothing to its caller yet. */
+export function withLostViewRetries<T>(attempt: () => Promise<T>): Promise<T> {
+  return retry(attempt, (error, attempts) =>
+    isClusterError(error, "SNAPSHOT_UNAVAILABLE") && attempts < attemptsMax ? 0 : undefined,
+  );
 }

@@ -110,7 +110,7 @@ export const clusterCodes = {
   SNAPSHOT_UNAVAILABLE: info(
     6,
     "no",
-    "a backup or export could not get, or lost, its point-in-time view of the data on enough owners",
+    "a backup, an export or a listing could not get, or lost, its point-in-time view of the data",
   ),
   HINTS_FULL: info(6, "no", "a node cannot store more writes (hints) for an unreachable owner"),
   DISK_FULL: info(6, "no", "too little free space to accept writes safely"),
