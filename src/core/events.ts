@@ -298,25 +298,13 @@ export type StoreWork =
       readonly query: RangeQuery;
       /** The handle of the engine snapshot to read. Default: the current data. */
       readonly snapshot?: number | undefined;
-      /** Set if only the keys with a value are needed, or their number. The outcome may then be `live-keys`. */
-      readonly liveKeys?:
-        | {
-            readonly isConsistent: boolean;
-            /** Set if only the number of keys is needed. Replaces the query's limit. */
-            readonly countMax: number | undefined;
-            /** Set if other replicas compare the count. A `live-keys` outcome then has `digest`. */
-            readonly needsDigest?: boolean;
-            /** Set if the keys may include some without a value. */
-            readonly allowsAbsentKeys?: boolean | undefined;
-          }
-        | undefined;
+      /** Set if only the number of keys is needed, up to `countMax`. The outcome may then be `live-keys`. */
+      readonly liveKeys?: { readonly isConsistent: boolean; readonly countMax: number } | undefined;
       readonly partitions: readonly Partition[];
       /** Reads these keys instead of the key index. Each gets an entry, even if it has no record. */
       readonly keys?: readonly Key[] | undefined;
       /** The page may omit the keys that had expired by this time, and by the store's own clock. */
       readonly skipsExpiredAt?: Millis | undefined;
-      /** Set if the whole range is in `partitions[0]`, and the page only goes to a client. Its keys are `LazyKey`s. */
-      readonly hasLazyKeys?: boolean;
       /** Makes a row read list the hints for these nodes, instead of this node's own data. */
       readonly hintTargets?: readonly NodeId[] | undefined;
       /** A watch will omit the page's expired keys. The outcome then has `wallTime`. */
@@ -599,13 +587,12 @@ export type StoreOutcome =
       readonly isMostlyTombstones?: boolean | undefined;
     }
   | { readonly kind: "no-view" }
-  /** Keys that have a durable value and no lock. For a count, `keys` is empty and `count` is set. */
+  /** The number of keys that have a durable value and no lock. */
   | {
       readonly kind: "live-keys";
-      readonly keys: readonly Key[];
-      readonly count: number | undefined;
-      /** With `needsDigest`, the bucket's digest at the time of the count. */
-      readonly digest?: Hash | undefined;
+      readonly count: number;
+      /** The bucket's digest at the time of the count. */
+      readonly digest: Hash;
       /** The last key of the page. Undefined at the end of the range. */
       readonly scannedTo: Key | undefined;
       /** As in `entries`. */

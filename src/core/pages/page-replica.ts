@@ -93,7 +93,6 @@ export function serveRangePage(
     liveKeys: countRule && {
       ...countRule,
       countMax: Math.max(1, countRule.countMax),
-      needsDigest: true,
     },
     bytes: scanPageBytesTarget,
   } as const;
@@ -109,7 +108,7 @@ export function serveRangePage(
       kind: "range-reply",
       request,
       entries: page?.entries ?? [],
-      counted: live && { count: live.count!, digest: live.digest! },
+      counted: live && { count: live.count, digest: live.digest },
       wallTime: page?.wallTime,
       scannedTo: (page ?? live)?.scannedTo,
       excluded: requested.filter(

@@ -8,7 +8,7 @@ import type { Scan, Snapshot } from "../../../native-free-engine/index.ts";
 import { omitBlobValues } from "../../../native-free-engine/online-repair.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
 import type { Partition } from "../../model/base/ids.ts";
-import { hasOwnToken, type Key, keyOf, LazyKey, partitionOf } from "../../model/base/key.ts";
+import { hasOwnToken, type Key, keyOf, partitionOf } from "../../model/base/key.ts";
 import { pageKeysMax } from "../../model/base/limits.ts";
 import { matchesFilter, type ScanFilter } from "../../model/base/scan-filter.ts";
 import { applyWatermark, type GcWatermark } from "../../model/versions/gc-watermark.ts";
@@ -80,7 +80,7 @@ export async function readRangePage(
 ): Promise<Extract<StoreOutcome, { kind: "entries" }>> {
   if (past === undefined) context.index.checkComplete();
   if (work.keys !== undefined) return lookUpKeys(context, work, past);
-  const { query, partitions, bytes, hasLazyKeys } = work;
+  const { query, partitions, bytes } = work;
   const { bucket, range, reverse, keysOnly, limit } = query;
   const prefix = indexPrefixOf(bucket);
   const { gte, lt } = rangeOfIndex(bucket, range);
@@ -99,12 +99,8 @@ export async function readRangePage(
         ? findMetadata(engine, key, entry, snapshot)
         : findRecord(engine, key, snapshot);
     },
-    keyOf: (engineKey) => {
-      const keyBytes = engineKey.subarray(prefix.length);
-      return hasLazyKeys ? new LazyKey(bucket, keyBytes) : keyOf(bucket, keyBytes);
-    },
+    keyOf: (engineKey) => keyOf(bucket, engineKey.subarray(prefix.length)),
     wantedPartitionOf: (key) => {
-      if (hasLazyKeys) return partitions[0];
       const partition = partitionOf(key, context.partitions);
       return isWanted(partition) ? partition : undefined;
     },

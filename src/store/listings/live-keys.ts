@@ -1,22 +1,18 @@
 /**
- * Answers counts, and a sole member's listings of keys, without reading records, where that is exact.
- * Both need a bucket whose records are all either permanent values or tombstones (bucket-counts.ts).
+ * Answers a coordinator's count without reading records, where that is exact (core/pages/range-count.ts).
+ * That needs a bucket whose records are all either permanent values or tombstones (bucket-counts.ts).
  *
  * - The count of the whole bucket then comes from memory.
  * - A range comes from the key index alone, once the bucket's index is verified.
  *
  * The index lacks no live key, but it may also list tombstones, or keys without a record. A verification
  * counts the bucket's index entries in the background. If there are as many as live keys, then every entry
- * is a live key. That stays true until a write leaves an entry for a key without a value. A `clear`
- * needs no verification, because its deletes show which keys had a value.
+ * is a live key. That stays true until a write leaves an entry for a key without a value.
  */
 
-import { compare } from "../../../native-free-engine/base/bytes.ts";
-import type { Pair } from "../../../native-free-engine/index.ts";
 import type { StoreOutcome, StoreWorkOf } from "../../core/events.ts";
-import type { Hash } from "../../model/base/ids.ts";
 import { keyOf } from "../../model/base/key.ts";
-import { type KeyRange, keyRangeOf, rangeAfter } from "../../model/base/key-range.ts";
+import { keyRangeOf } from "../../model/base/key-range.ts";
 import { indexPrefixOf, rangeOfIndex } from "../encoding/keyspace.ts";
 import { scanBatches } from "../engine/scan-batches.ts";
 import type { StoreContext } from "../store-context.ts";
@@ -73,19 +69,16 @@ export class LiveKeys {
     const total = this.#exactCountOf(work);
     if (total === undefined) return readRecords();
     const isWhole = range.gte.length === 0 && range.lt === undefined;
-    if (isWhole && total <= (work.liveKeys?.countMax ?? -1)) {
-      const digest = this.#digestFor(work);
+    if (isWhole && total <= work.liveKeys!.countMax) {
+      const digest = this.#deps.gcStats.bucketDigests.get(bucket);
       // The count includes the pending writes, so it holds only once they are durable.
       await this.#deps.waitForWrites(bucket).catch(() => {});
       if (!this.#deps.isSound()) return readRecords();
-      return { kind: "live-keys", keys: [], count: total, digest, scannedTo: undefined };
+      return { kind: "live-keys", count: total, digest, scannedTo: undefined };
     }
     const isVerified = this.#statuses.get(bucket)?.isVerified === true;
-    const needsNoVerification =
-      work.liveKeys?.allowsAbsentKeys === true && this.#deps.index.state === "complete";
-    const usesIndex = isVerified || needsNoVerification;
-    const page = (usesIndex && (await this.#readIndex(work))) || (await readRecords());
-    if (page.kind === "entries" && !usesIndex) this.#onRecordsRead(work, page.entries.length);
+    const page = (isVerified && (await this.#countIndex(work))) || (await readRecords());
+    if (page.kind === "entries" && !isVerified) this.#onRecordsRead(work, page.entries.length);
     return page;
   }
 
@@ -96,36 +89,20 @@ export class LiveKeys {
     return gcStats.buckets.exactCountOf(query.bucket, liveKeys.isConsistent);
   }
 
-  #digestFor({ query, liveKeys }: Work): Hash | undefined {
-    return liveKeys?.needsDigest ? this.#deps.gcStats.bucketDigests.get(query.bucket) : undefined;
-  }
-
-  /** The page ends before the first key with a pending write. Returns undefined if that is its first key. */
-  async #readIndex(work: Work): Promise<StoreOutcome | undefined> {
-    const { query, liveKeys } = work;
-    const { bucket, reverse } = query;
-    let { range } = query;
-    const digest = this.#digestFor(work);
-    const pendingKeys = this.#deps.pendingKeysOf(bucket);
-    // While the bucket has writes in progress, the other replicas probably have different digests.
-    if (digest !== undefined && pendingKeys.length > 0) return undefined;
-    for (const key of pendingKeys)
-      if (contains(range, key)) range = rangeAfter(range, key, !reverse);
-    const countMax = liveKeys?.countMax;
-    const limit = countMax === undefined ? query.limit : Math.min(countMax, countedKeysMax);
-    const scan = this.#deps.engine.scan({ ...rangeOfIndex(bucket, range), reverse, values: false });
+  /** Returns undefined while the bucket has writes in progress. The other replicas then probably have other digests. */
+  async #countIndex({ query, liveKeys }: Work): Promise<StoreOutcome | undefined> {
+    const { bucket, range, reverse } = query;
+    const { engine, gcStats, pendingKeysOf } = this.#deps;
+    if (pendingKeysOf(bucket).length > 0) return undefined;
+    const digest = gcStats.bucketDigests.get(bucket);
+    const limit = Math.min(liveKeys!.countMax, countedKeysMax);
+    const scan = engine.scan({ ...rangeOfIndex(bucket, range), reverse, values: false });
     // One key past the limit shows whether the range has ended.
     const pairs = await scan.nextMany(limit + 1).finally(() => scan.close());
-    const isEnd = pairs.length <= limit && range === query.range;
-    if (pairs.length > limit) pairs.pop();
-    if (pairs.length === 0 && !isEnd) return undefined;
-    const prefixLength = indexPrefixOf(bucket).length;
-    const toKey = ([indexKey]: Pair) => keyOf(bucket, indexKey.subarray(prefixLength));
-    const scannedTo = isEnd ? undefined : toKey(pairs.at(-1)!);
-    const flag = tombstoneFlagOf(scan, 0, pairs.length);
-    return countMax === undefined
-      ? { kind: "live-keys", keys: pairs.map(toKey), count: undefined, scannedTo, ...flag }
-      : { kind: "live-keys", keys: [], count: pairs.length, digest, scannedTo, ...flag };
+    const last = pairs.length > limit ? pairs[limit - 1]![0] : undefined;
+    const scannedTo = last && keyOf(bucket, last.subarray(indexPrefixOf(bucket).length));
+    const count = Math.min(pairs.length, limit);
+    return { kind: "live-keys", count, digest, scannedTo, ...tombstoneFlagOf(scan, 0, count) };
   }
 
   #onRecordsRead(work: Work, count: number): void {
@@ -157,8 +134,4 @@ export class LiveKeys {
     }
     status.isVerified = entryCount === total;
   }
-}
-
-function contains({ gte, lt }: KeyRange, key: Uint8Array): boolean {
-  return compare(key, gte) >= 0 && (lt === undefined || compare(key, lt) < 0);
 }
