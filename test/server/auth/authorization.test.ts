@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Bucket, Client } from "../../../src/client/api.ts";
-import type { Role } from "../../../src/server/auth/authorization.ts";
+import { authorizeCommand, type Role } from "../../../src/server/auth/authorization.ts";
 import { RequestService } from "../../../src/server/requests/request-service.ts";
 import type { RunningNode } from "../../../src/server/server.ts";
 import { AuthFixture } from "../auth-fixture.ts";
@@ -138,6 +138,18 @@ test("a scan wider than the allowed prefix is refused", async () => {
   expect(await outcome(() => drain(scoped.scan()))).toBe("FORBIDDEN");
   expect(await outcome(() => drain(scoped.scan({ prefix: "user/a" })))).toBe("done");
   expect(await outcome(() => drain(scoped.scan({ prefix: "use" })))).toBe("FORBIDDEN");
+});
+
+test("a getMany at one instant is refused if any of its keys is outside the allowed prefix", () => {
+  const scope = { bucket: "accounts", prefix: Buffer.from("user/") };
+  const principal = { name: "ada", role: "read", scopes: [scope] } as const;
+  const lookupOf = (...names: string[]) => {
+    const keys = names.map((name) => Buffer.from(name));
+    const query = { range: { gte: keys[0]!, lt: keys[0]! }, reverse: false, keysOnly: false };
+    const command = { kind: "range", ...scope, ...query, keys, limit: 2, deadlineMs: 0 } as const;
+    return authorizeCommand(principal, command)?.code;
+  };
+  expect([lookupOf("user/a", "user/b"), lookupOf("user/a", "admin")]).toEqual([undefined, "FORBIDDEN"]);
 });
 
 test("a client that is limited to prefixes may not scan in token order, whose pages end at any key", async () => {
