@@ -27,8 +27,6 @@ export interface Listing {
   readonly wantsContexts?: boolean | undefined;
   /** Asks the node for the number of keys in each page, instead of the entries. */
   readonly countOnly?: boolean | undefined;
-  /** Lets a sole member in this thread list keys that have no value. */
-  readonly allowsAbsentKeys?: boolean | undefined;
   /** Makes a sole member read all pages at one instant. Default: each page has the current data. */
   readonly oneInstant?: OneInstant | undefined;
   readonly snapshot?: SnapshotPlan | undefined;
@@ -148,7 +146,6 @@ export function keyOrderCommand(
     keysOnly,
     wantsContexts,
     countOnly,
-    allowsAbsentKeys: listing.allowsAbsentKeys,
     snapshot,
     view,
     isSloppy: listing.isSloppy,

@@ -7,7 +7,7 @@
 import { clearInterval, setInterval } from "../../native-free-engine/base/real-timers.ts";
 import { isClusterError, toError } from "../errors.ts";
 import { lostViewFailure, type ViewRequest, viewLeaseMs } from "../model/base/local-reads.ts";
-import type { CommandOf, ResultOf } from "../protocol/commands.ts";
+import type { Command, CommandOf, ResultOf } from "../protocol/commands.ts";
 import type { CallBackend } from "./backend.ts";
 import { retry } from "./retry.ts";
 
@@ -21,6 +21,11 @@ const attemptsMax = 3;
 const renewIntervalMs = viewLeaseMs / 10;
 /** Ends the lease of a call that was garbage collected. It would otherwise be renewed forever. */
 const abandonedCalls = new FinalizationRegistry<Renewal>((renewal) => renewal.stop());
+
+/** Whether the command uses a view that an earlier page has opened. */
+export function continuesView(command: Command): boolean {
+  return command.kind === "range" && Boolean(command.view?.id);
+}
 
 export class ViewLease implements Disposable {
   readonly #backend: CallBackend;

@@ -80,5 +80,6 @@ export function listingBackend(
       asAdmitted(() => runRequest(deps, { command, position }, { timeoutMs, signal })),
     ring: deps.ring,
     remainingMs: () => timeoutMs ?? deps.timeoutMs,
+    uncancelled: signal && listingBackend(deps, { timeoutMs }, position),
   };
 }

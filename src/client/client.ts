@@ -14,6 +14,7 @@ import {
 import { viewCodec } from "../../native-free-engine/base/value-encoding.ts";
 import { unexpectedReplyError } from "../calls/backend.ts";
 import { dropBucket } from "../calls/drop-bucket.ts";
+import { continuesView } from "../calls/view-lease.ts";
 import { ClusterError, invalidArgument, invalidType, messageOf } from "../errors.ts";
 import { deadlineMsDefault, valueBytesMax } from "../model/base/limits.ts";
 import type { BucketRecord, RingState } from "../model/ring/ring-state.ts";
@@ -185,7 +186,10 @@ class ClusterClient
       queue,
       clears: new Set(),
       calls: local?.runRequest
-        ? { run: (request) => local.runRequest!(() => runner.run(request)) }
+        ? {
+            run: (request) =>
+              local.runRequest!(() => runner.run(request), continuesView(request.command)),
+          }
         : runner,
       timeoutMs,
       ring: () => pool.ring,

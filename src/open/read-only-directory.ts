@@ -25,6 +25,8 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
   /** The running search for a node, or its stop. Never rejects. */
   #transition: Promise<unknown> | undefined;
   readonly #requests = new Set<Promise<unknown>>();
+  /** True if a listing has read a further page since the last check of the timer. */
+  #hasContinuedView = false;
   #timer: NodeJS.Timeout | undefined;
 
   static async open(
@@ -40,7 +42,7 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
     opener.#directory = await SharedDirectory.open(path, settings, timeoutMs, {
       startReader: (config) => opener.#startNode(config),
     });
-    opener.#timer = setInterval(() => opener.#stopIfOutdated(), checkIntervalMs).unref();
+    opener.#timer = setInterval(() => opener.#onTimer(), checkIntervalMs).unref();
     return opener;
   }
 
@@ -62,12 +64,13 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
     return this.#directory.startProgressAt;
   }
 
-  async runRequest<T>(send: () => Promise<T>): Promise<T> {
+  async runRequest<T>(send: () => Promise<T>, continuesView: boolean): Promise<T> {
+    this.#hasContinuedView ||= continuesView;
     // A view that was opened after the request began is new enough. Another check could fail forever
     // beside a busy writer.
     const startCount = this.#startCount;
     for (;;) {
-      if (startCount === this.#startCount) this.#stopIfOutdated();
+      if (startCount === this.#startCount && !continuesView) this.#stopIfOutdated();
       if (this.#transition === undefined) break;
       await this.#transition;
     }
@@ -88,6 +91,12 @@ export class ReadOnlyDirectory implements Transport, LocalDatabase {
     const { node, view } = await startReadOnlyNode(config);
     this.#view = view;
     return node;
+  }
+
+  /** A listing reads one instant, which it would lose with the node. */
+  #onTimer(): void {
+    if (!this.#hasContinuedView) this.#stopIfOutdated();
+    this.#hasContinuedView = false;
   }
 
   #stopIfOutdated(): void {

@@ -77,11 +77,7 @@ export type Command =
         readonly hasCallerClosed?: (() => boolean) | undefined;
       })
   | (WireScan & PageOrigin)
-  | (WireRange &
-      PageOrigin & {
-        /** Lets a sole member's page of keys include keys without a value. */
-        readonly allowsAbsentKeys?: boolean | undefined;
-      })
+  | (WireRange & PageOrigin)
   | WireChanges
   | WireAdmin;
 

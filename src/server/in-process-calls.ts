@@ -14,7 +14,7 @@ import { isClusterError } from "../errors.ts";
 import type { NodeId } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
 import type { KeyRange } from "../model/base/key-range.ts";
-import type { ReadView } from "../model/base/local-reads.ts";
+import type { ReadView, ReportedExpiries } from "../model/base/local-reads.ts";
 import { rowPrefixOf } from "../model/base/rows.ts";
 import type { KeyOperation } from "../model/updates/atomic.ts";
 import type { Update } from "../model/updates/update.ts";
@@ -35,7 +35,7 @@ import type { RequestService } from "./requests/request-service.ts";
 import { sampleOperations } from "./requests/sampled-calls.ts";
 
 export interface InProcessCallsDeps {
-  readonly executor: LocalCalls;
+  readonly executor: LocalCalls & { readonly dueExpiries: ReportedExpiries };
   /** A repair can replace the store. */
   reads(): Pick<LocalReads, "pin" | "countFromMemory"> | undefined;
   readonly requests: Pick<RequestService, "node" | "isDraining" | "keySampler">;
@@ -157,7 +157,7 @@ export class InProcessCalls implements LocalNode {
   }
 
   pin(bucket: string): ReadView | undefined {
-    return this.#deps.reads()?.pin(bucket);
+    return this.#deps.reads()?.pin(bucket, this.#deps.executor.dueExpiries);
   }
 
   countFromMemory(bucket: string, range: KeyRange): Promise<number | undefined> | undefined {

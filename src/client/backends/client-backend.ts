@@ -3,6 +3,7 @@ import { rejecting } from "../../../native-free-engine/base/rejecting.ts";
 import type { ValueCodec } from "../../../native-free-engine/base/value-encoding.ts";
 import { checkedQuorum } from "../../calls/arguments.ts";
 import type { KeyOperation, OperationResult } from "../../model/updates/atomic.ts";
+import { hasViews } from "../../protocol/view-entries.ts";
 import type { BytesInput, ClearOptions, Deleted, Found, GetOptions } from "../api.ts";
 import { checkedContext } from "../convert/input.ts";
 import { checkedKeyName, keyOfName } from "../convert/key-names.ts";
@@ -16,6 +17,7 @@ import { RequestedRows, type RowFormat, type Rows } from "../listings/rows.ts";
 import { type BucketScan, bucketPages } from "../listings/scan-pages.ts";
 import type { CallLimits } from "../queue/call-queue.ts";
 import { placeholderOf } from "../queue/entry-guards.ts";
+import { LookupTask } from "../reads/lookup-task.ts";
 import { type ReadList, startReads } from "../reads/read-many.ts";
 import { type ConvertRead, ReadTask } from "../reads/read-task.ts";
 import { laneOf } from "../timing/lane.ts";
@@ -46,6 +48,13 @@ export class ClientBackend implements Backend {
 
   async readMany(list: ReadList): Promise<Found<unknown>[]> {
     const { keys, names, codec, convert, memory } = list;
+    // Only a get has a trace.
+    if (
+      names.length > 1 &&
+      !list.options.trace &&
+      hasViews(this.#target.deps.ring(), this.#target.bucket)
+    )
+      return this.#lookUp(list);
     const reads = startReads(this.#target, names, (index) => {
       const options = list.optionsOf(index);
       const task = new ReadTask(this.#target, keys[index]!, options, codec, convert, memory);
@@ -107,6 +116,24 @@ export class ClientBackend implements Backend {
       return reportIfDegraded(deleted, key, options);
     };
     return new Clear(scope, options, deleteKey).start();
+  }
+
+  #lookUp(list: ReadList): Promise<Found<unknown>[]> {
+    const { queue, clears } = this.#target.deps;
+    const names = [...new Set(list.names)];
+    for (const clear of clears) for (const name of names) clear.beforeCall(name, false);
+    checkedQuorum("r", list.options.r);
+    const spec = {
+      keys: new Map(names.map((name) => [name, false])),
+      guards: [...new Set(names.flatMap((name) => placeholderOf(name) ?? []))],
+      access: "read",
+      lane: laneOf(false, true),
+      // The caller counts the memory of the keys.
+      bytes: 0,
+      limits: list.options,
+      isInBatch: true,
+    } as const;
+    return queue.run(spec, new LookupTask(this.#target, list));
   }
 
   /** `ofClear` is set for the delete of a key that a `clear` has listed, or that it deletes early. */

@@ -52,8 +52,8 @@ export interface LocalDatabase {
   readonly holderPid?: number | undefined;
   /** When a starting holder last made progress, on the `performance.now()` clock. */
   readonly startProgressAt?: number;
-  /** Calls `send` once the node has every write that precedes the request. Default: at once. */
-  runRequest?<T>(send: () => Promise<T>): Promise<T>;
+  /** Calls `send` once the node has every write that precedes the request, unless it `continuesView`. Default: at once. */
+  runRequest?<T>(send: () => Promise<T>, continuesView: boolean): Promise<T>;
   /** True while the node runs on a private view, whose own writes never reach the database. */
   readonly hasPrivateView?: boolean;
   /** The wall clock by which values expire. Default: the real one. */

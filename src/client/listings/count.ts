@@ -3,6 +3,7 @@
 import { setImmediate } from "../../../native-free-engine/base/real-timers.ts";
 import type { KeyEncoding } from "../../../native-free-engine/base/value-encoding.ts";
 import { keyCountOf } from "../../calls/pages.ts";
+import { withLostViewRetries } from "../../calls/view-lease.ts";
 import type { CountOptions } from "../api.ts";
 import type { ClientDeps } from "../client-deps.ts";
 import { listingBytes } from "../queue/queue-memory.ts";
@@ -21,7 +22,8 @@ export function countSpecOf(
 ): BucketScan {
   const spec = toScanSpec(bucket, options);
   const rowSpec = rowSpecOf(bucket, spec.range, options, keyEncoding);
-  return Object.assign(spec, { bucket, keysOnly: true, countOnly: true }, rowSpec);
+  const fields = { bucket, keysOnly: true, countOnly: true, oneInstant: "required" } as const;
+  return Object.assign(spec, fields, rowSpec);
 }
 
 /**
@@ -36,7 +38,7 @@ export function countKeys(
   const run = async (queued: QueuedCall): Promise<number> => {
     if (scan.limit === 0) return 0;
     await waitForEarlierWrites(deps, scan, scan.bucket, queued);
-    return (await countLocally?.()) ?? countPages(deps, scan);
+    return (await countLocally?.()) ?? withLostViewRetries(() => countPages(deps, scan));
   };
   const call = { keys: undefined, access: "read", lane: keylessLane, bytes: listingBytes } as const;
   return deps.queue.run({ ...call, limits: scan }, { run });

@@ -61,6 +61,7 @@ export function scanBucket<T>(
     bucket,
     keysOnly,
     wantsContexts: !keysOnly,
+    oneInstant: "preferred" as const,
     after: undefined as Key | undefined,
   };
   const spec = toScanSpec(bucket, format.prefix.addToRange(options));

@@ -1,5 +1,5 @@
 /**
- * Runs a `getMany` of a sole member in another process, as one queued call that reads one instant
+ * Runs a `getMany` of a sole member with requests, as one queued call that reads one instant
  * (calls/lookup.ts). The call holds all its keys, so it follows their earlier writes and precedes the later ones.
  */
 import type { CallBackend } from "../../calls/backend.ts";
@@ -66,8 +66,10 @@ export class LookupTask implements Task<Found<unknown>[]> {
   #backendOf({ lane, deadline, signal }: QueuedCall): CallBackend {
     const { deps } = this.#target;
     const routing = { position: undefined, bucket: undefined, preferred: 0, lane };
+    const uncancelled = listingBackend(deps, { timeoutMs: this.#list.options.timeoutMs });
     return {
-      ...listingBackend(deps, this.#list.options),
+      ...uncancelled,
+      uncancelled,
       send: async (command) => {
         const request = { ...routing, command, signedContext: undefined, deadline, signal };
         const reply = await deps.calls.run(request);

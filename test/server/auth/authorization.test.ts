@@ -149,7 +149,10 @@ test("a getMany at one instant is refused if any of its keys is outside the allo
     const command = { kind: "range", ...scope, ...query, keys, limit: 2, deadlineMs: 0 } as const;
     return authorizeCommand(principal, command)?.code;
   };
-  expect([lookupOf("user/a", "user/b"), lookupOf("user/a", "admin")]).toEqual([undefined, "FORBIDDEN"]);
+  expect([lookupOf("user/a", "user/b"), lookupOf("user/a", "admin")]).toEqual([
+    undefined,
+    "FORBIDDEN",
+  ]);
 });
 
 test("a client that is limited to prefixes may not scan in token order, whose pages end at any key", async () => {

@@ -49,8 +49,9 @@ async function checkBucket(
   ]);
   if (records.kind !== "entries" || !records.isEnd) return [];
   const rule = { now: cluster.clockOf(id).wall(), resolver: "siblings", isConsistent } as const;
-  const listed = records.entries
-    .filter(({ versions }) => listedRecordOf(versions, rule).view.values.length > 0);
+  const listed = records.entries.filter(
+    ({ versions }) => listedRecordOf(versions, rule).view.values.length > 0,
+  );
   const subject = `node ${id} has ${listed.length} keys in bucket "${bucket}"`;
   if (count.kind === "live-keys" && count.count !== listed.length)
     return [`${subject}, but counts ${count.count}`];
@@ -72,7 +73,9 @@ async function checkCountWithTtls(
     while (!listing.isDone) await listing.read(pageKeysMax, undefined);
     const count = await counted;
     if (count === undefined || count === listing.keyCount) return [];
-    return [`node ${id} has ${listing.keyCount} consistent keys in "${bucket}", but counts ${count}`];
+    return [
+      `node ${id} has ${listing.keyCount} consistent keys in "${bucket}", but counts ${count}`,
+    ];
   } finally {
     view.close();
   }
