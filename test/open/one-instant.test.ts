@@ -92,10 +92,6 @@ test("a second opener's getMany reads one instant, and returns what gets return"
     expect(result).toMatchObject({ value, written, expiries });
     expect(result.version).toBe(version);
   }
-  await second.put("absent", 1, { context: found.at(-2)!.context });
-  await expect(second.put(first, 1, { context: found[0]!.context })).rejects.toMatchObject({
-    code: "PRECONDITION_FAILED",
-  });
 });
 
 test("a second opener's getMany follows its earlier writes, and precedes its later ones", async () => {

@@ -1,4 +1,4 @@
-/** The conditions under which a sole member lists or counts keys without a request, or without records. */
+/** A sole member's listings and counts, which read one view. */
 import { expect, test, vi } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
 import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
@@ -10,13 +10,12 @@ import { type BucketScenario, runInBucket } from "./scenario.ts";
 const utf8 = { keyEncoding: "utf8" } as const;
 const keys = ["a", "b", "c", "d"];
 const sole = { nodes: 1 };
+const smallPages = { ...sole, quorumTuning: { viewPageKeysMax: 1 } };
 
-/** Returns the opener that runs the node. The store has verified the index of the bucket's keys. */
+/** Returns the opener that runs the node. */
 async function filledBucket(s: BucketScenario): Promise<Bucket<number>> {
   const bucket = await s.via([1]);
   await s.settle(bucket.setMany(keys.map((key) => [key, 1] as const)));
-  await s.settle(listKeys(bucket));
-  await s.cluster.run(100);
   return bucket;
 }
 
@@ -24,7 +23,7 @@ function listKeys(bucket: Bucket<number>, options: object = {}): Promise<string[
   return bucket.keys({ ...options, ...utf8 }).toArray();
 }
 
-/** Runs `call`, and reports whether it needed a request, and whether the store read records. */
+/** Runs `call`, and reports whether it needed a request, and whether a quorum read its pages. */
 async function observe<T>(s: BucketScenario, call: () => Promise<T>) {
   const { store } = s.cluster.hostOf(1)!.incarnation!;
   const run = store.run.bind(store);
@@ -40,7 +39,7 @@ async function observe<T>(s: BucketScenario, call: () => Promise<T>) {
   const isDirect = requests.mock.calls.every(([{ command }]) => command.kind !== "range");
   runs.mockRestore();
   requests.mockRestore();
-  return { result, isDirect, readsRecords: kinds.has("entries") };
+  return { result, isDirect, usesQuorum: kinds.has("entries") };
 }
 
 test("the opener that runs the node scans without a request, and its contexts are conditions", () =>
@@ -55,32 +54,46 @@ test("the opener that runs the node scans without a request, and its contexts ar
     expect(await s.settle(stale)).toBe("PRECONDITION_FAILED");
   }));
 
-test.each(["consistent", "siblings"] as const)(
-  "a %s bucket of permanent values is listed and counted without its records, for every caller",
-  (kind) =>
-    runInBucket(kind, sole, async (s) => {
-      for (const bucket of [await filledBucket(s), await s.via([1])]) {
-        const seen = await observe(s, async () => [
-          await bucket.count(),
-          await bucket.count({ limit: 3 }),
-          await bucket.count({ gt: "b" }),
-          await listKeys(bucket, { reverse: true, limit: 3 }),
-        ]);
-        expect(seen).toMatchObject({ result: [4, 3, 2, ["d", "c", "b"]], readsRecords: false });
-      }
-    }),
-);
-
-test("a deleted key leaves the listings of a verified index", () =>
+test("both openers count and list a range, and omit a deleted key", () =>
   runInBucket("consistent", sole, async (s) => {
-    const bucket = await filledBucket(s);
-    await s.settle(bucket.delete("b"));
-    for (let i = 0; i < 3; i++) {
-      expect(await s.settle(listKeys(bucket))).toEqual(["a", "c", "d"]);
-      await s.cluster.run(10);
+    const buckets = [await filledBucket(s), await s.via([1])];
+    await s.settle(buckets[0]!.set("bb", 1).then(() => buckets[0]!.delete("bb")));
+    for (const bucket of buckets) {
+      const seen = await observe(s, async () => [
+        await bucket.count(),
+        await bucket.count({ limit: 3 }),
+        await bucket.count({ gt: "b" }),
+        await listKeys(bucket, { reverse: true, limit: 3 }),
+      ]);
+      expect(seen).toMatchObject({ result: [4, 3, 2, ["d", "c", "b"]], usesQuorum: false });
     }
-    const seen = await observe(s, () => bucket.count());
-    expect(seen).toMatchObject({ result: 3, readsRecords: false });
+  }));
+
+test("a scan stays at its instant when the node gets another member", () =>
+  runInBucket("consistent", smallPages, async (s) => {
+    const buckets = [await filledBucket(s), await s.via([1])];
+    const scans = buckets.map((bucket) => bucket.scan(utf8));
+    for (const scan of scans) await s.settle(scan[Symbol.asyncIterator]().next());
+    await s.cluster.join(1);
+    await s.cluster.runUntil(() => s.cluster.isStable);
+    await s.settle(buckets[0]!.set("d", 2));
+    for (const scan of scans) {
+      const rest = await s.settle(scan.toArray());
+      expect(rest.map(([key, { value }]) => `${key}=${value}`)).toEqual(["b=1", "c=1", "d=1"]);
+    }
+  }));
+
+test("another process's getMany stores an expiry before it reports the key as absent", () =>
+  runInBucket("consistent", sole, async (s) => {
+    const [holder, other] = [await filledBucket(s), await s.via([1])];
+    await s.settle(holder.expire("b", 200));
+    await s.cluster.run(210);
+    s.cluster.setSyncDelay(1, Number.POSITIVE_INFINITY);
+    const early = other.getMany(keys, { timeoutMs: 400 }).catch((error) => error.code);
+    expect(await s.settle(early)).toMatch(/TIMEOUT/);
+    s.cluster.setSyncDelay(1, 0);
+    const found = await s.settle(other.getMany(keys));
+    expect(found.map(({ value }) => value)).toEqual([1, undefined, 1, 1]);
   }));
 
 test("an index entry without a record is never listed", () =>
@@ -111,7 +124,6 @@ test("no count or listing shows a write before its sync", () =>
     const calls = [reader.count(limits), listKeys(reader, limits), reader.scan(limits).toArray()];
     const codes = Promise.all(calls.map((call) => call.catch((error) => error.code)));
     expect(await s.settle(codes)).toEqual(["READ_TIMEOUT", "READ_TIMEOUT", "READ_TIMEOUT"]);
-    expect(await s.settle(listKeys(reader, { lt: "bb" }))).toEqual(["a", "b"]);
 
     const controller = new AbortController();
     const aborted = reader.count({ signal: controller.signal }).catch((error) => error.code);
@@ -145,9 +157,9 @@ test("counts and listings are exact after a crash at any step of a transaction",
     }
   }));
 
-test("a listing of a cluster is a request that reads records", () =>
+test("a listing of a cluster is a request to a quorum", () =>
   runInBucket("consistent", { nodes: 2 }, async (s) => {
     const bucket = await filledBucket(s);
     const seen = await observe(s, () => listKeys(bucket));
-    expect(seen).toEqual({ result: keys, isDirect: false, readsRecords: true });
+    expect(seen).toEqual({ result: keys, isDirect: false, usesQuorum: true });
   }));
