@@ -112,12 +112,7 @@ import {
   spaceShortage,
   usableSpace,
 } from "./write/space-check.ts";
-import {
-  type HasStallQueue,
-  lastRollback,
-  type StallQueue,
-  stallQueue,
-} from "./write/stall-queue.ts";
+import { type HasStallQueue, type StallQueue, stallQueue } from "./write/stall-queue.ts";
 import { type HasSyncTimes, type SyncTimes, syncTimes } from "./write/sync-latency.ts";
 import { decodeCounter, Updater, type UpdateSettings } from "./write/updater.ts";
 
@@ -229,10 +224,6 @@ export class LsmEngine
 
   [stallQueue](): StallQueue | undefined {
     return this.#components.commit.stallQueue;
-  }
-
-  [lastRollback](): Error | undefined {
-    return this.#components.commit.lastRollbackError;
   }
 
   [syncTimes](): SyncTimes {

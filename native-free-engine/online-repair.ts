@@ -31,5 +31,5 @@ export {
   reclaimIfLow,
   reclaimSpace,
 } from "./write/space-check.ts";
-export { lastRollbackOf, stallQueueOf } from "./write/stall-queue.ts";
+export { stallQueueOf } from "./write/stall-queue.ts";
 export { type SyncTimes, syncTimesOf } from "./write/sync-latency.ts";

@@ -156,7 +156,6 @@ export class KeyAccess {
 
   #prepareWrite(): void {
     const records = this.#records;
-    if (!records.acceptsWrites) throw new MustWait(records.whenCommitted());
     if (records.isOverrun)
       throw new ClusterError("OVERLOADED", "too many writes are waiting for the disk; retry later");
     this.#context.ballot.save(records);

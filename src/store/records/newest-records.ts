@@ -2,12 +2,11 @@
  * Gives the executor synchronous access to the newest state of the data records. That state is in the record
  * cache while a write is pending, so tombstone GC and the executor build on each other's writes.
  *
- * A write may build on a pending one, because the engine fails every write behind a WAL record that it rolls
- * back. The cache learns of that failure only in a later microtask. A write in between would succeed with a
- * state that was never stored, so none is accepted from a failure until the pending commits have ended.
+ * A write may build on a pending one. If the engine rolls back a WAL record, it fails every write behind that
+ * record, and refuses new ones until its next check of the free space. The cache has undone them by then.
  */
 
-import { lacksSpaceForPut, lastRollbackOf } from "../../../native-free-engine/online-repair.ts";
+import { lacksSpaceForPut } from "../../../native-free-engine/online-repair.ts";
 import { type Failed, failed } from "../../model/base/failure.ts";
 import type { Millis } from "../../model/base/ids.ts";
 import { type Key, partitionOf } from "../../model/base/key.ts";
@@ -47,10 +46,6 @@ export class NewestRecords {
   readonly #commits = new Set<RecordsCommit>();
   #pendingCount = 0;
   #pendingBytes = 0;
-  /** The engine's latest rollback when no commit was pending. */
-  #knownRollback: unknown;
-  /** A pending commit is known to fail. */
-  #hasAbortedCommit = false;
 
   constructor(deps: NewestRecordsDeps) {
     this.#deps = deps;
@@ -58,16 +53,6 @@ export class NewestRecords {
 
   get isClosed(): boolean {
     return this.#deps.isClosed();
-  }
-
-  /** False while the cache may hold a write that has failed. */
-  get acceptsWrites(): boolean {
-    const rollback = lastRollbackOf(this.#deps.engine);
-    if (this.pendingCommit === undefined) {
-      this.#knownRollback = rollback;
-      this.#hasAbortedCommit = false;
-    }
-    return rollback === this.#knownRollback && !this.#hasAbortedCommit;
   }
 
   /** True if a caller that can wait should not add a write. */
@@ -164,7 +149,7 @@ export class NewestRecords {
     const { records, horizons, engine } = this.#deps;
     horizons.advance();
     if (entries.length === 1) return this.#write(entries[0]!.key, entries[0]!.versions, cause);
-    // A refusal after the first record would count as a failed write of the store.
+    // After a later refusal, the cache would keep the earlier records until the next microtask.
     if (cause === "update" && lacksSpaceForPut(engine))
       for (const { key, versions } of entries)
         records.checkSpace(records.cache.find(key, selfTarget)!, versions);
@@ -177,9 +162,8 @@ export class NewestRecords {
       }
       return refusal;
     });
-    if (refusal === undefined) return this.pendingCommit!;
-    this.#hasAbortedCommit = true;
-    throw refusal;
+    if (refusal !== undefined) throw refusal;
+    return this.pendingCommit!;
   }
 
   /** Resolves when the commits that are pending now have ended. */

@@ -9,7 +9,7 @@ import { findBucket } from "../../../src/model/ring/buckets.ts";
 import type { Update } from "../../../src/model/updates/update.ts";
 import { lockSiblingOf } from "../../../src/model/versions/locks.ts";
 import { atomicCommand, type Result } from "../../../src/protocol/commands.ts";
-import type { Commit } from "../../../src/protocol/local-calls.ts";
+import type { Commit, LocalRefusal, LocalUpdate } from "../../../src/protocol/local-calls.ts";
 import { NewestRecords } from "../../../src/store/records/newest-records.ts";
 import { isLongRun } from "../../support/test-size.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
@@ -608,18 +608,21 @@ describe("a call of the node's own program", () => {
       update: setTo("5"),
       condition: undefined,
     }));
-    let later: unknown = "not called";
+    let later: LocalUpdate | LocalRefusal | undefined;
     const spy = vi.spyOn(WalWriter.prototype, "writeSync").mockImplementationOnce(() => {
       // This microtask precedes those in which the store learns of the failure.
       queueMicrotask(() => {
-        later = executor.update(key, addOne);
+        later = executor.update(key, { kind: "delete", condition: undefined });
       });
       throw new EngineError("DISK_FULL", "no space", { applied: "no" });
     });
     onTestFinished(() => spy.mockRestore());
     const { commit } = executor.runOperations(operations)!;
     expect(await ended(scenario, commit)).toMatchObject({ code: "DISK_FULL", applied: "no" });
-    expect(later).toBeUndefined();
+    expect(await ended(scenario, later!.commit)).toMatchObject({
+      code: "DISK_FULL",
+      applied: "no",
+    });
     await cluster.run(100);
     expect(await readAll(scenario)).toEqual([1, 1, 1]);
   });
