@@ -104,6 +104,8 @@ export class Executor implements LocalCalls, ExecutorView {
   #isActive: boolean;
   /** Empty unless the executor is active. */
   #buckets = noBuckets;
+  /** Set from the end until the due expiries are durable. */
+  #bucketsAtEnd: ReadonlyMap<string, ServedBucket> | undefined;
   #localTransactionDeps!: TransactionDeps;
 
   static async open(options: ExecutorOptions): Promise<Executor> {
@@ -189,10 +191,25 @@ export class Executor implements LocalCalls, ExecutorView {
    * that ring in the WAL. Otherwise a new owner could copy a part of a transaction that a crash then loses.
    */
   end(): void {
-    this.#writeDueExpiries(this.dueExpiries.keys());
     this.#isActive = false;
+    this.#bucketsAtEnd = this.#buckets;
     this.#buckets = noBuckets;
     for (const listener of this.#endListeners.splice(0)) listener();
+  }
+
+  /**
+   * Call before the core saves a ring or a promise. After the end, this writes the expiries that a full disk
+   * has refused. If they fail again, so does the save, and no leader or new member can serve their keys yet.
+   */
+  beforeSave(): void {
+    if (this.#bucketsAtEnd === undefined) return;
+    this.#writeDueExpiries(this.#bucketsAtEnd, this.dueExpiries.keys());
+    const onEnd = (failure?: Failed): void => {
+      if (failure === undefined) this.#bucketsAtEnd = undefined;
+    };
+    const commit = this.pendingCommit;
+    if (commit === undefined) onEnd();
+    else commit.onEnd(onEnd);
   }
 
   /** See `Commands.submit`. */
@@ -202,7 +219,7 @@ export class Executor implements LocalCalls, ExecutorView {
 
   tick(now: Millis): void {
     this.#commands.tick(now);
-    if (this.#isActive) this.#writeDueExpiries(this.dueExpiries.takeRetries(now));
+    if (this.#isActive) this.#writeDueExpiries(this.#buckets, this.dueExpiries.takeRetries(now));
   }
 
   read(key: Key): LocalRead | undefined {
@@ -215,7 +232,8 @@ export class Executor implements LocalCalls, ExecutorView {
       if (read !== undefined) return read;
     }
     // A write keeps its key, which the caller may have borrowed.
-    return this.#readNewest(records, keyOf(key.bucket, Uint8Array.from(key.bytes)), true);
+    const copy = keyOf(key.bucket, Uint8Array.from(key.bytes));
+    return readNewest(this.#newAccess(records, key.bucket), copy, true);
   }
 
   update(key: Key, update: Update): LocalUpdate | LocalRefusal | undefined {
@@ -310,26 +328,13 @@ export class Executor implements LocalCalls, ExecutorView {
     return isSealed ? absentRead : undefined;
   }
 
-  /** Unless `mayPostpone` is set, a due expiry is written even if the disk has just refused it. */
-  #readNewest(records: NewestRecords, key: Key, mayPostpone: boolean): LocalRead | undefined {
-    const access = this.#newAccess(records, key.bucket);
-    try {
-      const stored = access.read(key, mayPostpone);
-      access.writeExpiry(key, stored);
-      return { value: access.liveValueOf(stored), commit: access.commit };
-    } catch (error) {
-      return decline(error);
-    } finally {
-      access.release();
-    }
-  }
-
-  #writeDueExpiries(keys: readonly Key[]): void {
+  #writeDueExpiries(buckets: ReadonlyMap<string, ServedBucket>, keys: readonly Key[]): void {
     const records = this.#options.store.newestRecords;
     if (records.isClosed || records.fatalFailure) return;
     for (const key of keys) {
-      if (this.serves(key.bucket)) this.#readNewest(records, key, false);
-      else this.dueExpiries.delete(key);
+      const bucket = buckets.get(key.bucket);
+      if (bucket === undefined) this.dueExpiries.delete(key);
+      else readNewest(new KeyAccess(this.#context, records, bucket), key, false);
     }
   }
 
@@ -351,6 +356,19 @@ export class Executor implements LocalCalls, ExecutorView {
       return value !== undefined && !isExpired(value, clock.wall());
     });
     return { kind: "page", entries, next: outcome.scannedTo };
+  }
+}
+
+/** Unless `mayPostpone` is set, a due expiry is written even if the disk has just refused it. */
+function readNewest(access: KeyAccess, key: Key, mayPostpone: boolean): LocalRead | undefined {
+  try {
+    const stored = access.read(key, mayPostpone);
+    access.writeExpiry(key, stored);
+    return { value: access.liveValueOf(stored), commit: access.commit };
+  } catch (error) {
+    return decline(error);
+  } finally {
+    access.release();
   }
 }
 

@@ -42,7 +42,10 @@ export interface DriverDeps extends TickerDeps {
     /** Delivers the outcomes that are ready now, instead of in a microtask. */
     deliverOutcomes(): void;
   };
-  readonly executor: Pick<Executor, "submit" | "setRing" | "end" | "tick" | "pendingCommit">;
+  readonly executor: Pick<
+    Executor,
+    "submit" | "setRing" | "end" | "beforeSave" | "tick" | "pendingCommit"
+  >;
   /** Never rejects. */
   evaluate(job: RedisJob): Promise<RedisOutcome>;
   send(to: NodeId, message: Message): void;
@@ -242,6 +245,7 @@ export class Driver {
           else this.#send(effect.to, effect.message);
           break;
         case "store":
+          if (effect.work.kind === "save-meta") this.#deps.executor.beforeSave();
           this.#runStoreWork(effect.ticket, effect.work);
           break;
         case "evaluate":

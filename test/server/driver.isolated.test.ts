@@ -54,7 +54,7 @@ function createDriver(
       run: options.run ?? ((_work, answer) => answer({ kind: "durable" })),
       deliverOutcomes: options.deliverOutcomes ?? (() => {}),
     },
-    executor: { setRing: () => {}, tick: () => {} },
+    executor: { setRing: () => {}, beforeSave: () => {}, tick: () => {} },
     send: (to, message) => done.push(`${message.kind} to ${to}`),
     beforeFlush: options.beforeFlush ?? ((action) => action()),
     reply: (id, result: Result) => done.push(`reply ${id} ${result.kind}`),

@@ -125,6 +125,7 @@ export class SimDriver {
           executor.submit(executions, (task, result) => callBack(() => report(task, result)));
         },
         setRing: (ring) => executor.setRing(ring),
+        beforeSave: () => executor.beforeSave(),
         end: () => executor.end(),
         tick: (now) => executor.tick(now),
         get pendingCommit(): Commit | undefined {
