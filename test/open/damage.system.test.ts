@@ -276,7 +276,7 @@ test("a listing of keys fails if many blocks are lost", async () => {
   await using db = await open<string>(path, options);
   await quarantine(db.client);
   expect(await sortKeys(db, expected)).toMatchObject({ absent: [], wrong: [] });
-  await expect(db.keys({ prefix: "key 1" }).toArray()).rejects.toMatchObject(corruption);
+  await expect(db.keys().toArray()).rejects.toMatchObject(corruption);
 });
 
 test.each<[string, Damage, boolean]>([
