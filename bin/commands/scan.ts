@@ -1,4 +1,4 @@
-/** scan: lists entries, in key order, except that a node's directory is in token order. */
+/** scan: lists entries, in key order, except that a node's directory may be in token order. */
 
 import type { Engine, ScanOptions } from "../../native-free-engine/index.ts";
 import type { Client, Found } from "../../src/client/api.ts";

@@ -1,4 +1,4 @@
-/** Reads user entries from a node's data directory, in token order. */
+/** Reads user entries from a node's data directory. */
 
 import type { NodeDirectory, UserEntry } from "../../src/store/offline/node-directory.ts";
 import { boundFlags, parseKeyOption, parseLimit } from "../cli/arguments.ts";
@@ -8,7 +8,7 @@ import { usageError } from "../cli/exit.ts";
 import { jsonLine } from "./export-formatter.ts";
 
 /**
- * Yields the entries selected by --prefix and --limit. Entries are stored in token order, so
+ * Yields the entries selected by --prefix and --limit. An older directory is in token order, so
  * filtering by prefix requires a full scan.
  */
 export async function* scanNodeEntries(
@@ -19,7 +19,7 @@ export async function* scanNodeEntries(
   const misplaced = [...boundFlags, "reverse"].find((name) => options[name] !== undefined);
   if (misplaced !== undefined) {
     throw usageError(
-      `--${misplaced} requires key order, but a node's directory is in token order`,
+      `--${misplaced} requires key order, but a node's directory may be in token order`,
       "filter with --prefix instead",
     );
   }

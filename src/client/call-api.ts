@@ -638,8 +638,8 @@ export interface ExportOptions extends OrderedScanOptions {
    */
   readonly bucket?: string | undefined;
   /**
-   * Exports all buckets, including those that were written to without `createBucket`. Keys come in
-   * the order of their hashes, not sorted. Not allowed with `bucket`, `reverse` or a key bound such
+   * Exports all buckets, including those that were written to without `createBucket`. The order
+   * of the keys is not defined. Not allowed with `bucket`, `reverse` or a key bound such
    * as `gte`.
    */
   readonly allBuckets?: boolean | undefined;
