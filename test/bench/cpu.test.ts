@@ -24,7 +24,7 @@ test("a row is over the limit if its median is", () => {
   expect(rowsOver(new Map(Object.entries(rows)), 1.1)).toEqual(["high"]);
 });
 
-test("the backup of the restore workload is in token order, as that of kvctl is", () => {
+test("the backup of the restore workload is in an order in which kvctl writes its own", () => {
   const body = buildBackup("b", 100).subarray(signature.length, -checksumBytes);
   const lines = gunzipSync(body).toString().split("\n").slice(0, 100);
   const order = new EntryOrder();

@@ -7,9 +7,7 @@ import { beforeEach, expect, onTestFinished, vi } from "vitest";
 import { openLocalEngine } from "../../native-free-engine/open-local.ts";
 import type { Bucket, Client, NodeConfig } from "../../src/index.ts";
 import type { Versions } from "../../src/model/versions/versions.ts";
-import { ActorTable } from "../../src/store/encoding/actor-table.ts";
-import { kindData, rangeOfKind } from "../../src/store/encoding/keyspace.ts";
-import { decodeRecord } from "../../src/store/encoding/record.ts";
+import { storedRecordsOf } from "../store/entry-checks.ts";
 import { sized } from "../support/test-size.ts";
 import { replaceWallClock } from "../support/wall-clock.mjs";
 import { Build } from "./build.mjs";
@@ -47,13 +45,8 @@ export async function countRecords(
   matches: (versions: Versions) => boolean,
 ): Promise<number> {
   await using engine = await openLocalEngine(directory, { readOnly: true });
-  const actors = await ActorTable.load(engine);
   let count = 0;
-  for await (const [, record] of engine.scan(rangeOfKind(kindData))) {
-    const decoded = decodeRecord(record, actors);
-    if (decoded.kind === "invalid") throw new Error(decoded.why);
-    if (matches(decoded.versions)) count += 1;
-  }
+  for await (const { versions } of storedRecordsOf(engine)) if (matches(versions)) count += 1;
   return count;
 }
 

@@ -2,6 +2,7 @@
 import type { Engine } from "../../native-free-engine/index.ts";
 import type { Key } from "../../src/model/base/key.ts";
 import { digestOf, isSameHash } from "../../src/model/versions/digest.ts";
+import type { Entry } from "../../src/model/versions/versions.ts";
 import { ActorTable } from "../../src/store/encoding/actor-table.ts";
 import {
   decodeIndexKey,
@@ -15,6 +16,7 @@ import {
 } from "../../src/store/encoding/keyspace.ts";
 import {
   decodeMetadata,
+  decodeRecord,
   holdsHeader,
   holdsHeaderlessRecord,
   holdsRecord,
@@ -55,6 +57,21 @@ function describesSameRecord(header: Uint8Array, record: Uint8Array, actors: Act
   if (a.kind === "invalid" || b.kind === "invalid") return false;
   const isSame = isSameHash(digestOf(a.versions), digestOf(b.versions));
   return isSame && valueBytesOf(a.versions) === valueBytesOf(b.versions);
+}
+
+/** Yields every data record, whichever entry holds it. Throws if one is malformed. */
+export async function* storedRecordsOf(engine: Engine): AsyncGenerator<Entry> {
+  const actors = await ActorTable.load(engine);
+  for (const kind of [kindData, kindIndex]) {
+    for await (const [engineKey, entry] of engine.scan(rangeOfKind(kind))) {
+      if (kind === kindData ? holdsHeader(entry) : !holdsRecord(entry)) continue;
+      const key = kind === kindData ? decodeRecordKey(engineKey)! : decodeIndexKey(engineKey);
+      const decoded = decodeRecord(entry, actors);
+      if (decoded.kind === "invalid")
+        throw new Error(`${Buffer.from(key.bytes)} has ${decoded.why}`);
+      yield { key, versions: decoded.versions };
+    }
+  }
 }
 
 /** Returns what the key entry and the token entry hold, such as `record, header`. */
