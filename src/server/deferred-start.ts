@@ -12,7 +12,7 @@ import {
   sleep,
 } from "../../native-free-engine/base/real-timers.ts";
 
-export interface DeferredCore {
+interface DeferredCore {
   start(): void;
   hasLoadedState(): boolean;
 }
