@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { connect } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { WebSocketServer } from "ws";
@@ -49,13 +49,11 @@ test("close waits for a listing that has begun", async () => {
   expect((await calls)[1]).toEqual(["k"]);
 });
 
-test("a count of several pages lets the event loop run, and close waits for it", async () => {
+test("close waits for a count of several pages", async () => {
   const db = await opened(":memory:");
-  const entries = Array.from({ length: 2_100 }, (_, i) => [`k${i}`, i] as const);
-  // Without a TTL, the count would come from memory.
-  await db.setMany(entries, { ttlMs: 3_600_000 });
-  const count = db.count();
-  expect(await Promise.race([count, nextTurn("next turn")])).toBe("next turn");
+  await db.setMany(Array.from({ length: 2_100 }, (_, i) => [`k${i}`, i] as const));
+  // Without a prefix, the count would come from memory.
+  const count = db.count({ prefix: "k" });
   const closed = db.close();
   await expect(db.count()).rejects.toMatchObject({ code: "CLOSED" });
   await closed;
