@@ -68,7 +68,7 @@ import {
   lacksHeadersWrite,
   listIndexedBuckets,
   loadLacksHeaders,
-  loadProgress,
+  openProgress,
 } from "./state/key-index.ts";
 import { MerkleTrees } from "./state/merkle-trees.ts";
 import { StoredLocks } from "./state/stored-locks.ts";
@@ -192,7 +192,7 @@ export class Store {
     horizons.mayAdvance = mayAdvanceHorizons(ring);
     const layout = layoutOf(ring, options.vectorEntriesMax !== undefined);
     const index = {
-      progress: await loadProgress(engine),
+      progress: await openProgress(engine),
       lacksHeaders: await loadLacksHeaders(engine),
     };
     const store = new Store(options, actors, watermarks, horizons, layout, index);

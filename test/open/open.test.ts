@@ -42,6 +42,12 @@ test.each(Object.entries(contract))("in memory: %s", async (_, check) => {
   await check(await opened(":memory:"));
 });
 
+test("the first calls of a new directory need not wait for its key index", async () => {
+  const db = await opened(newPath());
+  const calls = [db.append("log", 1), db.keys({ prefix: "k", timeoutMs: 10_000 }).toArray()];
+  expect(await Promise.all(calls)).toEqual([1, []]);
+});
+
 test("close waits for a listing that has begun", async () => {
   const db = await opened(":memory:");
   const calls = Promise.all([db.set("k", 1), db.keys().toArray()]);

@@ -96,8 +96,26 @@ const movePauseMs = 2;
 const compactedBytesMinDefault = 64 << 20;
 const noBytes = new Uint8Array(0);
 
-export async function loadProgress(engine: Engine): Promise<IndexProgress> {
+async function loadProgress(engine: Engine): Promise<IndexProgress> {
   return decodeProgress(await engine.get(progressKey));
+}
+
+/** Like `loadProgress`, but a new store needs no build, so its first listing or append does not wait for one. */
+export async function openProgress(engine: Engine): Promise<IndexProgress> {
+  const record = await engine.get(progressKey);
+  if (record !== undefined) return decodeProgress(record);
+  try {
+    const scan = engine.scan({ ...rangeOfKind(kindData), values: false });
+    if ((await scan.nextMany(1).finally(() => scan.close())).length > 0)
+      return decodeProgress(record);
+    const progress = { stage: "complete", last: noBytes } as const;
+    // The sync of the first record also covers this write.
+    await engine.batch([progressWrite(progress)], { ...progressOptions, sync: false });
+    return progress;
+  } catch {
+    // The build meets the error again, and reports it.
+    return decodeProgress(record);
+  }
 }
 
 export function loadLacksHeaders(engine: Engine): Promise<boolean> {
