@@ -1,6 +1,6 @@
 /**
- * Sequences of calls that reach a sole member's fast paths, which independent random calls seldom do. A page
- * delete needs a `clear` of live keys by the opener. An expiry horizon needs reads of several expired keys.
+ * Sequences of calls that independent random calls seldom make on a sole member: a `clear` of live keys by
+ * the opener, and reads of several expired keys, which an expiry horizon needs.
  */
 import type { Caller } from "./caller.ts";
 import { keyOperations, readKeys } from "./key-operations.ts";
