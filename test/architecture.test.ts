@@ -63,7 +63,13 @@ const mayImport: Readonly<Record<string, readonly string[]>> = {
   "src/adapters/": ["src/open/", "src/client/", ...processBase],
   "src/index.ts": ["src/", "native-free-engine/"],
   "bin/": ["src/", "native-free-engine/", "bench/run.ts"],
-  "bench/": ["src/index.ts", "src/errors.ts", "src/process/", "native-free-engine/"],
+  "bench/": [
+    "src/index.ts",
+    "src/adapters/keyv.ts",
+    "src/errors.ts",
+    "src/process/",
+    "native-free-engine/",
+  ],
   // Examples import the package by name, as an application does.
   "examples/": [],
   "test/": [""],

@@ -1,6 +1,6 @@
 /** Adapters that reach a directory of Everwrite through HTTP, the Redis protocol or the Keyv store. */
 import type { KeyvEverwrite } from "../../src/adapters/keyv.ts";
-import { HttpConnection } from "../cluster/http-connection.ts";
+import { HttpConnection } from "../servers/http-connection.ts";
 import { type Argv, RedisPool } from "../servers/redis-connection.ts";
 import { startDirectoryHolder } from "./everwrite-servers.ts";
 import {

@@ -1,6 +1,6 @@
 /** Tests the benchmarks' HTTP client. */
 import { expect, test } from "vitest";
-import { parseResponse } from "../../bench/cluster/http-connection.ts";
+import { parseResponse } from "../../bench/servers/http-connection.ts";
 
 test.each([
   ["204 No Content\r\n\r\n", ""],

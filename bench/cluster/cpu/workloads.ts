@@ -3,8 +3,8 @@
 import type { Client } from "../../../src/index.ts";
 import type { EverwriteBuild } from "../../lib/builds.ts";
 import { keyAt, ValuePool, Xorshift32 } from "../../lib/keys.ts";
+import type { HttpConnection } from "../../servers/http-connection.ts";
 import type { RedisConnection } from "../../servers/redis-connection.ts";
-import type { HttpConnection } from "../http-connection.ts";
 import { batchCallers, keysPerBatch } from "../load-generator.ts";
 
 export interface CpuTarget {

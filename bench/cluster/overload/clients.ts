@@ -2,8 +2,8 @@
 import { connect as dial } from "node:net";
 import { createInterface } from "node:readline";
 import { type Client, connect, open } from "../../../src/index.ts";
+import { HttpConnection, type HttpRequest } from "../../servers/http-connection.ts";
 import { type Argv, encodeCommand } from "../../servers/redis-connection.ts";
-import { HttpConnection, type HttpRequest } from "../http-connection.ts";
 import type { Load } from "./options.ts";
 
 /** Redis database 0, so that every protocol reaches the same keys. */

@@ -1,5 +1,5 @@
 /** The load `patch`: many HTTP callers patch one object, while another process writes other keys. */
-import { HttpConnection } from "../http-connection.ts";
+import { HttpConnection } from "../../servers/http-connection.ts";
 import { bucketName, parseFailure, type RowClient, rowOf } from "./clients.ts";
 import { OutcomeCounter, type Outcomes } from "./outcomes.ts";
 
