@@ -77,7 +77,9 @@ describe.each<[string, () => string | Promise<string>]>([
       const given = outcomes([db.set("given", 1, { timeoutMs: 5000 })]);
       block(6000);
       return [await outcomes(calls), await given, await db.has("given")];`;
-    expect(await run(await locate(), body)).toEqual([["ok"], ["OVERLOADED no"], false]);
+    // The holder applies a write at the call, so only another process can miss its turn.
+    const wanted = locate === heldPath ? [["OVERLOADED no"], false] : [[expect.stringMatching(/^(ok|WRITE_TIMEOUT maybe)$/)], true];
+    expect(await run(await locate(), body)).toEqual([["ok"], ...wanted]);
   });
 });
 

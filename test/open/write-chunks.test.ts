@@ -40,7 +40,7 @@ test("each write of a chunk has the result that it would have alone", async () =
       { key: "expired", value: 3, expiresAt: Date.now() - 1_000 },
     ];
     const written = await db.setMany(entries);
-    const found = await db.getMany(["a", "b", "expired"]);
+    const found = await Promise.all(entries.map(({ key }) => db.get(key)));
     const contextsOf = (results) => results.map(({ context }) => String(context));
     expect(contextsOf(written)).toEqual(contextsOf(found));
     expect(written.slice(0, 2)).toMatchObject(

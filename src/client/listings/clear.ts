@@ -158,14 +158,14 @@ export class Clear implements PendingClear, Task<number> {
     for (const name of others.map(toMapKey))
       if (!this.#earlyDeletes.has(name)) this.#queuedDeletes.set(name, this.#startDelete(name));
     const wait = { result: undefined, limits: this.#scan, lane: writeLane, count: 1, bytes: 0 };
-    try {
-      await Promise.all(
-        [...commits].map((commit) => executor.waits.add({ commit, ...wait, rerun: undefined })),
-      );
-    } catch (error) {
+    const ends = await Promise.allSettled(
+      [...commits].map((commit) => executor.waits.add({ commit, ...wait, rerun: undefined })),
+    );
+    const failure = ends.find((end) => end.status === "rejected");
+    if (failure !== undefined) {
       const queued = await Promise.allSettled(this.#queuedDeletes.values());
-      this.#hasDeleted ||= commits.size > 1 || !queued.every(isUnapplied);
-      throw error;
+      this.#hasDeleted ||= ![...ends, ...queued].every(isUnapplied);
+      throw failure.reason;
     }
     call.deadline.restart();
     return others;

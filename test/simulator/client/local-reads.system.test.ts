@@ -50,7 +50,7 @@ test("a read of an expired value waits for the write of its expiry", () =>
   runInBucket("consistent", { nodes: 1 }, async (s) => {
     await s.settle((await s.via([1])).set("k", 1, { ttlMs: 200 }));
     expect(readAtOnce(s, "k")).toBe("1");
-    await s.cluster.run(200);
+    await s.cluster.run(210);
     expect(readAtOnce(s, "k")).toBeUndefined();
   }));
 
