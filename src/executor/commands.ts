@@ -18,7 +18,8 @@ import {
 import { groupRefusal, isCompleteStep } from "../core/consistent/write-groups.ts";
 import { LateCheck } from "../core/requests/late-writes.ts";
 import { EntrySearches } from "../core/transactions/entry-searches.ts";
-import { type Evaluation, evaluateOperations } from "../core/transactions/group-evaluation.ts";
+import type { Evaluation } from "../core/transactions/group-evaluation.ts";
+import { evaluateOperations } from "../core/transactions/operations.ts";
 import { Transaction } from "../core/transactions/transaction.ts";
 import { type Failed, overloaded } from "../model/base/failure.ts";
 import type { Millis } from "../model/base/ids.ts";

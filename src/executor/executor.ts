@@ -21,7 +21,7 @@ import type { ReceiptLimits } from "../core/consistent/receipts.ts";
 import { keyStateOf, writtenValueOf } from "../core/consistent/register.ts";
 import type { StoreOutcome, StoreWork } from "../core/events.ts";
 import { validateKey, validateOperations, validateUpdate } from "../core/requests/validate.ts";
-import { evaluateOperations } from "../core/transactions/group-evaluation.ts";
+import { evaluateOperations } from "../core/transactions/operations.ts";
 import { Transaction } from "../core/transactions/transaction.ts";
 import { isClusterError, toError } from "../errors.ts";
 import { type Failed, failed } from "../model/base/failure.ts";

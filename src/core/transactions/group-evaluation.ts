@@ -18,13 +18,11 @@ import { toMapKey } from "../../model/base/key.ts";
 import { transactionLimits } from "../../model/base/limits.ts";
 import { missingHead, nextEntriesOf } from "../../model/updates/append.ts";
 import {
-  applyOperations,
   checkPatchWork,
   checkValueBytes,
   oldValueBytesIn,
   type TransactionInput,
 } from "../../model/updates/atomic.ts";
-import { applyParts } from "../../model/updates/atomic-batch.ts";
 import { BatchWork, repliesPerBatch } from "../../model/updates/batch-work.ts";
 import type { IdempotentResponse } from "../../model/updates/idempotency.ts";
 import { objectOf } from "../../model/updates/patch.ts";
@@ -35,7 +33,6 @@ import { earlierKeyVersion } from "../../model/versions/ballots.ts";
 import type { AtomicCommand, Result } from "../../protocol/commands.ts";
 import { receiptOutcomeOf, usedIdFailure } from "../consistent/receipts.ts";
 import type { LateCheck } from "../requests/late-writes.ts";
-import { evaluateIdempotent } from "./idempotent.ts";
 import { expirySkewMsMax, partCountOf, type Transaction } from "./transaction.ts";
 
 /** What a transaction does, given the state of its keys. */
@@ -324,21 +321,6 @@ export class GroupEvaluation {
     const isLate = mayBeResent || lateCheck.verdict(sent, write) === "refuse";
     return isLate ? lateCheck.refusal(sent) : undefined;
   }
-}
-
-/** Evaluates a transaction that has no Redis commands. */
-export function evaluateOperations(command: AtomicCommand, input: TransactionInput): Evaluation {
-  const { operations, partSizes, idempotency } = command;
-  if (idempotency !== undefined) return evaluateIdempotent(command, idempotency, input);
-  if (partSizes === undefined) {
-    const outcome = applyOperations(operations, input);
-    if (outcome.kind === "failed") return { result: outcome, written: new Map() };
-    return { result: { kind: "atomic", results: outcome.results }, written: outcome.written };
-  }
-  const outcome = applyParts(operations, partSizes, input);
-  if (outcome.kind === "failed") return { result: outcome, written: new Map() };
-  const { results, failures, written, versions } = outcome;
-  return { result: { kind: "atomic", results, failures }, written, versions };
 }
 
 /**
