@@ -86,6 +86,7 @@ import {
   directGet,
   eventLoopBudget,
   type HasDirectGet,
+  lostKeysCheck,
   pendingSync,
   type RawCursorOptions,
   rawCursor,
@@ -196,6 +197,10 @@ export class LsmEngine
 
   [acceptedWrites](): Promise<boolean> {
     return this.#components.commit.waitForAcceptedWrites();
+  }
+
+  [lostKeysCheck](): boolean {
+    return this.#components.tree.tableSet.version.lostKeys !== undefined;
   }
 
   get [eventLoopBudget](): EventLoopBudget {

@@ -13,6 +13,7 @@ export {
   borrowValue,
   budgetOf,
   getDirect,
+  hasLostKeys,
   openRawCursor,
   pendingSyncOf,
 } from "./read/direct-get.ts";

@@ -11,6 +11,7 @@ export const borrowedGet = Symbol("borrowedGet");
 export const rawCursor = Symbol("rawCursor");
 export const pendingSync = Symbol("pendingSync");
 export const acceptedWrites = Symbol("acceptedWrites");
+export const lostKeysCheck = Symbol("lostKeysCheck");
 export const eventLoopBudget = Symbol("eventLoopBudget");
 
 export interface RawCursorOptions {
@@ -33,6 +34,7 @@ export interface HasDirectGet {
   [rawCursor](options: RawCursorOptions): RawCursor;
   [pendingSync](): Promise<void> | undefined;
   [acceptedWrites](): Promise<boolean>;
+  [lostKeysCheck](): boolean;
   readonly [eventLoopBudget]: EventLoopBudget;
 }
 
@@ -82,6 +84,11 @@ export function pendingSyncOf(engine: object): Promise<void> | undefined {
  */
 export function acceptedWritesOf(engine: object): Promise<boolean> {
   return (engine as HasDirectGet)[acceptedWrites]();
+}
+
+/** Whether a quarantine has removed keys, whose loss has not been accepted. */
+export function hasLostKeys(engine: object): boolean {
+  return (engine as HasDirectGet)[lostKeysCheck]();
 }
 
 /** Returns the budget with which a caller of these reads bounds its work in one event-loop turn. */

@@ -99,8 +99,15 @@ export function isRestamped(record: StampedRecord): boolean {
 
 /** Formats the version that clients see. Later versions sort after earlier ones. */
 export function formatKeyVersion({ actor, counter }: Dot): string {
-  return `${actor.slice(ballotPrefix.length)}${formatCounter(counter)}`;
+  if (counter >= 1 << 24 || counter < 0)
+    return actor.slice(ballotPrefix.length) + formatCounter(counter);
+  // Most versions of a listing share this string, so each result keeps two strings instead of four.
+  if (actor !== lastFormatted.actor)
+    lastFormatted = { actor, prefix: actor.slice(ballotPrefix.length) + zerosAbove24Bits };
+  return lastFormatted.prefix + hexOf24Bits(counter);
 }
+
+let lastFormatted = { actor: "", prefix: "" };
 
 /** A receipt stores a version as numbers, so its counter must be below 2^53. */
 export function isKeyVersion(text: string): boolean {
@@ -140,9 +147,11 @@ const zerosAbove24Bits = "0".repeat(counterDigits - 6);
 /** `toString(16)` is a call into the V8 runtime, and each write formats up to three versions. */
 function formatCounter(counter: number): string {
   if (counter >= 1 << 24 || counter < 0) return counter.toString(16).padStart(counterDigits, "0");
-  const low =
-    hexOfByte[counter >> 16]! + hexOfByte[(counter >> 8) & 255] + hexOfByte[counter & 255];
-  return zerosAbove24Bits + low;
+  return zerosAbove24Bits + hexOf24Bits(counter);
+}
+
+function hexOf24Bits(counter: number): string {
+  return hexOfByte[counter >> 16]! + hexOfByte[(counter >> 8) & 255] + hexOfByte[counter & 255];
 }
 
 function higherStamp(a: Dot | undefined, b: Dot | undefined): Dot | undefined {

@@ -21,6 +21,7 @@ import type { Engine, Snapshot } from "../../../native-free-engine/index.ts";
 import {
   borrowValue,
   getDirect,
+  hasLostKeys,
   LostKeysError,
 } from "../../../native-free-engine/online-repair.ts";
 import type { NodeId } from "../../model/base/ids.ts";
@@ -34,11 +35,20 @@ export type Read<T> = T | undefined | Promise<T | undefined>;
 /**
  * Returns the bytes for `decodeRecord`, without a copy: see `borrowValue` for how long they are valid. May
  * throw. The key must have its own token, which is read only if the key entry holds no record.
+ *
+ * A complete key index lacks only the entries of deleted keys. If it is complete, a caller that needs no
+ * tombstone passes `skipsTombstone`, which saves an absent key its token and the second read.
  */
-export function borrowRecord(engine: Engine, key: Key, snapshot?: Snapshot): Read<ByteRange> {
+export function borrowRecord(
+  engine: Engine,
+  key: Key,
+  snapshot?: Snapshot,
+  skipsTombstone = false,
+): Read<ByteRange> {
   const entry = borrow(engine, encodeIndexKey(key), snapshot);
   if (entry instanceof Promise) return finishRead(engine, key, entry, snapshot);
   if (isRecordMarker(firstByteOf(entry))) return entry;
+  if (entry === undefined && skipsTombstone && !hasLostKeys(engine)) return undefined;
   return readTokenEntry(engine, key, snapshot, entry !== undefined, undefined);
 }
 

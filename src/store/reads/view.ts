@@ -67,6 +67,7 @@ export class View implements ReadView {
   /** The most usable disk space that a check has found. */
   usableBytesMax = 0;
   readonly #reported: ReportedExpiries | undefined;
+  readonly #hasCompleteIndex: boolean;
   readonly #horizons: readonly Horizon[];
   /** Set only if the clock is behind a GC cutoff. Otherwise GC removes only values that have expired by `time`. */
   readonly #watermarks: readonly GcWatermark[] | undefined;
@@ -91,6 +92,7 @@ export class View implements ReadView {
     this.expiredGeneration = expiredRanges.generation;
     this.idleWriteCount = expiredRanges.idleWriteCount;
     this.lastRead = ++owner.readCount;
+    this.#hasCompleteIndex = deps.index.state === "complete";
     this.#horizons = horizons.copy();
     this.#watermarks =
       watermarks.latestCutoff > this.time
@@ -151,7 +153,7 @@ export class View implements ReadView {
 
   /** Reads a key's record, and resolves its lock. A synchronous result's bytes are valid only until the next read. */
   find(key: Key): Versions | Promise<Versions> {
-    const found = borrowRecord(this.deps.engine, key, this.snapshot);
+    const found = borrowRecord(this.deps.engine, key, this.snapshot, this.#hasCompleteIndex);
     if (found instanceof Promise) return this.#after(found).then((one) => this.#resolve(key, one));
     return this.#resolve(key, found);
   }

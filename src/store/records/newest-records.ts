@@ -72,11 +72,12 @@ export class NewestRecords {
     return !cache.isEmpty && cache.mayHave(key);
   }
 
-  /** Returns the engine's record with borrowed values, or undefined if the read must wait or fails. */
+  /** Returns the engine's record with borrowed values, or undefined if the read must wait or fails. May omit a tombstone. */
   readStored(key: Key): Versions | undefined {
-    const { engine, actors, horizons } = this.#deps;
+    const { engine, actors, horizons, index } = this.#deps;
     try {
-      const record = borrowRecord(engine, key) ?? this.checkMiss(key);
+      const record =
+        borrowRecord(engine, key, undefined, index.state === "complete") ?? this.checkMiss(key);
       if (record === undefined) return noVersions;
       if (record instanceof Promise) record.catch(() => {});
       else {
