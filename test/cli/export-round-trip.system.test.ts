@@ -412,6 +412,8 @@ test("export retries a page until --timeout, then fails", async () => {
   spy.mockImplementation(function (this: Admin, command, by, reply) {
     const isLost = command.arguments.includes('"partition":1,') && timeouts-- > 0;
     if (isLost) reply(failed("READ_TIMEOUT", "a reply was dropped"));
+    // Release 0.7.0 lacks this command, so the export reads the partitions.
+    else if (command.name === "scanned-buckets") reply(failed("INVALID_ARGUMENT", "unknown"));
     else request.call(this, command, by, reply);
   });
   onTestFinished(() => spy.mockRestore());

@@ -242,7 +242,7 @@ describe.each([ordinary, consistent])("in $kind bucket", ({ bucket }) => {
   test("owners with damage in different keys refill each other", async () => {
     const scenario = await Scenario.start({ n: 2, bucket });
     await scenario.stopAndDamage(1);
-    await scenario.stopAndDamage(2, "key 31");
+    await scenario.stopAndDamage(2, "key 51");
     await scenario.restart([1, 2]);
     await scenario.expectRepaired();
     if (bucket !== "") return;
