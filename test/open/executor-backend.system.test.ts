@@ -143,13 +143,20 @@ test("a local scan's context equals a requested one, also behind a Proxy and as 
   expect(direct.bytes).toEqual(requested.bytes);
 });
 
-test("a loop of counts lets other callbacks run", async () => {
+test.each<[string, (db: Database) => Promise<unknown>]>([
+  ["counts", (db) => db.count()],
+  ["scans", (db) => db.scan().toArray()],
+  ["sets", (db) => db.set("k", 1)],
+  ["failed conditions", (db) => db.set("k", 1, { ifPresent: true }).catch(() => {})],
+  ["batches that delete nothing", (db) => db.deleteMany(["a", "b"])],
+  ["clears that delete nothing", (db) => db.clear()],
+])("a loop of %s lets other callbacks run", async (_name, call) => {
   const db = await opened(":memory:");
   let hasRun = false;
   setImmediate(() => {
     hasRun = true;
   });
-  for (let i = 0; i < 100_000 && !hasRun; i++) await db.count();
+  for (let i = 0; i < 20_000 && !hasRun; i++) await call(db);
   expect(hasRun).toBe(true);
 });
 
@@ -182,6 +189,8 @@ test("bad options, an aborted signal and a closed client fail a read", async () 
   expect(await codeOf(db.get("k", { r: 9 }))).toBe("QUORUM_INVALID");
   expect(await codeOf(db.get("k", { signal: AbortSignal.abort() }))).toBe("ABORTED");
   const bucket = db.client.bucket("main");
+  const refused = { ok: false, error: { code: "DEADLINE_INVALID" } };
+  expect(await bucket.deleteMany(["a", "b"], { timeoutMs: -1 })).toMatchObject([refused, refused]);
   await db.close();
   expect(await codeOf(bucket.get("k"))).toBe("CLOSED");
 });

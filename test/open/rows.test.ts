@@ -1,4 +1,4 @@
-/** Bad input to a row bucket of `open`, whose direct reads and page writes bypass the coordinator. */
+/** Bad input to a row bucket of `open`, whose calls on the executor bypass the coordinator. */
 import { expect, test } from "vitest";
 import { open } from "../../src/index.ts";
 

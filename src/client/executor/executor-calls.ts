@@ -43,15 +43,19 @@ export class ExecutorCalls {
 
   /**
    * Returns the node, if its executor serves the bucket now, and the options need no request. Only a request
-   * checks a quorum against the ring, records a trace, or reports that its signal was already aborted.
+   * checks a quorum against the ring, or records a trace. Only the queue reports invalid limits, or an abort.
    */
   nodeFor(bucket: string, options: ReadWriteOptions): LocalNode | undefined {
     const node = this.#currentNode();
     if (node === undefined || !this.#queue.mayUseExecutor || !node.serves(bucket)) return undefined;
     const { r, w, trace, signal, timeoutMs } = options;
     if (r !== undefined || w !== undefined || trace) return undefined;
-    checkedOptionalTimeout(timeoutMs);
-    return checkedSignal(signal)?.aborted ? undefined : node;
+    try {
+      checkedOptionalTimeout(timeoutMs);
+      return checkedSignal(signal)?.aborted ? undefined : node;
+    } catch {
+      return undefined;
+    }
   }
 
   /** Resolves with the bytes of a read, once the write that it has found is durable. */

@@ -109,7 +109,7 @@ class FunctionTask implements Task {
         const { name } = outcome;
         this.#conflictName = name;
         if (!this.#turn?.renew(name)) this.#turn?.end();
-        // Among functions, the turn is enough. A hold would cost each rerun in a directory its direct reads.
+        // Among functions, the turn is enough. With a hold, each read of a local rerun would take the queue.
         if (rerunCount === 0 && reruns.has(name)) this.#namesToHold = undefined;
         // The first run may have waited behind a burst, which the default timeout does not count.
         if (rerunCount === 0) deadline.restart();

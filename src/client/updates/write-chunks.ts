@@ -61,6 +61,7 @@ function mayShare({ prepared: { options } }: BatchWrite, limits: CallLimits): bo
 
 /** Writes that the executor has applied, and whose results wait for one commit. */
 interface Applied {
+  readonly node: LocalNode;
   readonly commit: Commit | undefined;
   /** False for deletes of absent keys, which must run again if the commit fails. */
   readonly hasWritten: boolean;
@@ -114,7 +115,7 @@ class Chunk implements Task<unknown> {
       (one) => one.commit === commit && one.hasWritten === hasWritten,
     );
     if (applied === undefined) {
-      applied = { commit, hasWritten, writes: [], results: [] };
+      applied = { node, commit, hasWritten, writes: [], results: [] };
       this.#applied.push(applied);
     }
     const stored = storedFrom(node, key, outcome);
@@ -127,7 +128,7 @@ class Chunk implements Task<unknown> {
   /** Gives each applied write its result, after its commit. Never rejects. */
   reveal(limits: WaitLimits, bytes: number): Promise<unknown> {
     const share = Math.max(1, this.#bytes / bytesPerKey / this.#count);
-    const ends = this.#applied.map(async ({ commit, hasWritten, writes, results }) => {
+    const ends = this.#applied.map(async ({ node, commit, hasWritten, writes, results }) => {
       const rerun = (): boolean => {
         for (const write of writes) write.sendAlone();
         return false;
@@ -137,8 +138,10 @@ class Chunk implements Task<unknown> {
       const wait = { result: true, limits, lane: writeLane, count, bytes: held };
       try {
         const again = hasWritten ? undefined : rerun;
-        if (!commit || (await this.#executor.waits.add({ commit, ...wait, rerun: again })))
-          for (let i = 0; i < writes.length; i++) writes[i]!.succeed(results[i]!);
+        const isDone = await (commit
+          ? this.#executor.waits.add({ commit, ...wait, rerun: again })
+          : node.resolve(true));
+        if (isDone) for (let i = 0; i < writes.length; i++) writes[i]!.succeed(results[i]!);
       } catch (error) {
         for (const write of writes) write.fail(error);
       }

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { viewCodec } from "../../../native-free-engine/base/value-encoding.ts";
 import { KeyPrefix } from "../../../src/client/convert/key-prefix.ts";
 import { CallQueue } from "../../../src/client/queue/call-queue.ts";
-import { runAtomic } from "../../../src/client/transactions/atomic.ts";
+import { queueOperations, runAtomic } from "../../../src/client/transactions/atomic.ts";
 import { keysHeldFailure } from "../../../src/core/transactions/transaction.ts";
 import { checkValueBytes } from "../../../src/model/updates/atomic.ts";
 import { SimCluster } from "../../simulator/harness/cluster.ts";
@@ -52,7 +52,12 @@ function start(lockedMs: number, lateMs = -250, failureOf = keysHeldFailure) {
   const send = async (keys: string[], options = {}) => {
     const operations = keys.map((key) => ({ type: "increment", key }));
     const outcome = await runAtomic(
-      { deps, bucket: "b", prefix: KeyPrefix.none },
+      {
+        runOperations: queueOperations.bind(undefined, deps),
+        deps,
+        bucket: "b",
+        prefix: KeyPrefix.none,
+      },
       operations,
       options,
       viewCodec,

@@ -120,7 +120,7 @@ test("kvctl top names a node that is down, and exits 9", async () => {
   expect(code).toBe(9);
 });
 
-test("kvctl --db shows the direct reads and page writes of a running application", async () => {
+test("kvctl --db shows the in-process reads and writes of a running application", async () => {
   const directory = fixture.path("application");
   const db = await open(directory);
   const keys = Array.from({ length: 100 }, (_, i) => `k${i}`);
