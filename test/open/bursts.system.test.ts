@@ -78,7 +78,10 @@ describe.each<[string, () => string | Promise<string>]>([
       block(6000);
       return [await outcomes(calls), await given, await db.has("given")];`;
     // The holder applies a write at the call, so only another process can miss its turn.
-    const wanted = locate === heldPath ? [["OVERLOADED no"], false] : [[expect.stringMatching(/^(ok|WRITE_TIMEOUT maybe)$/)], true];
+    const wanted =
+      locate === heldPath
+        ? [["OVERLOADED no"], false]
+        : [[expect.stringMatching(/^(ok|WRITE_TIMEOUT maybe)$/)], true];
     expect(await run(await locate(), body)).toEqual([["ok"], ...wanted]);
   });
 });

@@ -36,11 +36,11 @@ import {
 import { checkOutsideTransaction } from "../queue/function-context.ts";
 import { listingBytes } from "../queue/queue-memory.ts";
 import { keylessLane } from "../timing/lane.ts";
+import { everyBucketPages } from "./every-bucket-pages.ts";
 import { rowSpecOf } from "./row-options.ts";
 import type { RowFormat, Rows } from "./rows.ts";
 import { parseCursor } from "./scan-cursor.ts";
 import { ScanIterator } from "./scan-iterator.ts";
-import { everyBucketPages } from "./every-bucket-pages.ts";
 import { type BucketScan, bucketPages, type ScanSpec } from "./scan-pages.ts";
 import { snapshotPages } from "./snapshot.ts";
 
