@@ -132,6 +132,7 @@ test.each([false, true])(
   async (reverse) => {
     const { reads, clock, set } = await soleStore();
     await set(namesUpTo(1_500), "v");
+    await set([nameOf(1), nameOf(1_498)], "v", clock.time - 1);
     const earlier = reads.pin(bucket)!;
     await set(namesUpTo(1_499).slice(1), "v", clock.time - 1);
     const live = [nameOf(0), nameOf(1_499)];
@@ -141,7 +142,7 @@ test.each([false, true])(
     const second = listingOf(reads.pin(bucket)!, reverse, true);
     await second.read(10, undefined);
     expect([second.keyCount, second.isDone]).toEqual([2, true]);
-    expect(await take(listingOf(earlier, reverse, true))).toHaveLength(1_500);
+    expect(await take(listingOf(earlier, reverse, true))).toHaveLength(1_498);
   },
 );
 
