@@ -11,6 +11,7 @@ import { replicationMs } from "../model/key-rules.ts";
 import { type Checkpoint, Model } from "../model/model.ts";
 import type { Situation } from "../situation.ts";
 import { SimCluster } from "./cluster.ts";
+import { DiskLossBudget } from "./disk-loss-budget.ts";
 import { describeRing } from "./inspect.ts";
 import { Operator } from "./operator.ts";
 
@@ -48,7 +49,9 @@ export async function restoreCluster(
     await cluster.start();
     // Until the nodes have their hints, a read of an absent key is degraded.
     await cluster.run(catchUpMs);
-    const operator = new Operator();
+    // Beyond the budget of lost disks, several voters can have been in vote recovery at the checkpoint.
+    // They then wait for each other in the restored cluster too, until the operator runs `ring force`.
+    const operator = new Operator(new DiskLossBudget(situation));
     // The nodes without a copy can be a whole data centre. The model still checks every key.
     if (!(await operator.finish(cluster, true)))
       throw new Error(`the restored ring did not stabilize\n${describeRing(cluster)}`);
