@@ -691,7 +691,7 @@ export class Node implements EffectSink {
       case "range":
       case "committed-deletes":
       case "committed-expiries":
-        this.#replicaHandler.receive(now, from, message);
+        this.#replicaHandler.receive(now, from, message, epoch);
         return;
       case "write":
         if (message.relay.length > 0 && !message.repair)

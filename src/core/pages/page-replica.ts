@@ -3,6 +3,7 @@
 import type { Millis, NodeId, Partition } from "../../model/base/ids.ts";
 import { pageKeysMax, scanPageBytesTarget } from "../../model/base/limits.ts";
 import type { TimedWait } from "../../model/base/wait-causes.ts";
+import { consistentBucketsOf } from "../../model/ring/consistent-buckets.ts";
 import type { MessageOf } from "../../protocol/messages.ts";
 import type { StoreOutcome } from "../events.ts";
 import type { NodeContext, ReplicaStateView } from "../node-context.ts";
@@ -21,6 +22,7 @@ export function servePartitionPage(
   deps: ReplicaDeps,
   from: NodeId,
   { request, partition, after, limit, filter }: MessageOf<"list">,
+  senderEpoch: number,
 ): void {
   const { effects, ring, replicaState, watermarks } = deps;
   const startedAt = deps.loop.now;
@@ -36,7 +38,8 @@ export function servePartitionPage(
       failure,
     });
   if (!ring().holds(partition)) reply("not-owner");
-  else if (!watermarks.isCurrent(partition)) reply("NOT_READY");
+  else if (!watermarks.isCurrent(partition) || hasMissedCreation(deps, senderEpoch, filter?.bucket))
+    reply("NOT_READY");
   else {
     const bounds = { limit: clampLimit(limit), bytes: scanPageBytesTarget };
     const work = { kind: "list", partition, after, filter, isAwaited: true, ...bounds } as const;
@@ -60,11 +63,25 @@ export function serveRangePage(
     isForWatch,
     isVote,
   }: MessageOf<"range">,
+  senderEpoch: number,
 ): void {
   const { effects, ring, replicaState, watermarks } = deps;
   const startedAt = deps.loop.now;
   // The partitions of a snapshot were checked when it was taken.
   const isSnapshot = snapshot !== undefined;
+  if (!isSnapshot && hasMissedCreation(deps, senderEpoch, query.bucket)) {
+    effects.send(from, {
+      kind: "range-reply",
+      request,
+      entries: [],
+      scannedTo: undefined,
+      excluded: requested,
+      isLookup: keys !== undefined,
+      isStarting: true,
+      failure: "NOT_READY",
+    });
+    return;
+  }
   const isComplete = (partition: Partition): boolean =>
     isSnapshot || (ring().holds(partition) && replicaState.of(partition) !== "rebuilding");
   const partitions: Partition[] = [];
@@ -124,6 +141,19 @@ export function serveRangePage(
       failure,
     });
   });
+}
+
+/**
+ * True if the coordinator's ring is older than the consistent bucket. Its page would count the replies as
+ * those of an ordinary bucket, and could omit an acknowledged write. It starts again when it has the ring.
+ */
+function hasMissedCreation(
+  { ring }: ReplicaDeps,
+  senderEpoch: number,
+  bucket: string | undefined,
+): boolean {
+  if (senderEpoch === 0 || bucket === undefined) return false;
+  return senderEpoch < (consistentBucketsOf(ring().state).get(bucket)?.createdIn ?? 0);
 }
 
 export function isMostlyTombstones(outcome: StoreOutcome): boolean {

@@ -1,7 +1,7 @@
 /**
  * Coordinates one page of a listing. It queries owners until each partition of the page has a quorum
  * of replies. Fallback nodes are not queried, because they have only hints. The page starts again if
- * the owners change.
+ * the owners change, or if its bucket becomes consistent.
  *
  * While a partition moves, a page of a consistent bucket also needs replies from a majority of the
  * pending owners, none from a newer epoch. They show that those owners have not taken over yet.
@@ -15,8 +15,9 @@ import type { Key } from "../../model/base/key.ts";
 import { deadlineMsMin } from "../../model/base/limits.ts";
 import type { PageCount } from "../../model/base/page-count.ts";
 import { notReadyRetryMs } from "../../model/base/timeouts.ts";
+import { bucketPending } from "../../model/ring/bucket-changes.ts";
 import { isSameSet } from "../../model/ring/check-ring.ts";
-import { majorityOf } from "../../model/ring/consistent-buckets.ts";
+import { consistentBucketsOf, majorityOf } from "../../model/ring/consistent-buckets.ts";
 import { bucketQuorumsOf } from "../../model/ring/move-rule.ts";
 import type { RingView } from "../../model/ring/ring.ts";
 import type { CommandOf, Result, ResultCallback } from "../../protocol/commands.ts";
@@ -156,7 +157,8 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
     const query = this.queries.find(({ node }) => node === from);
     if (this.isDone || query === undefined || query.reply !== undefined) return;
     // At its deadline, a page of an outdated ring is not restarted, and must not complete either.
-    if (this.isStrict && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
+    const needsCurrentRing = this.isStrict || this.#hasBecomeConsistent;
+    if (needsCurrentRing && (this.#restartIfMoved(now) || this.#ring !== this.deps.ring())) return;
     // As for a get, the sender may be a former owner. Its reply would make a sloppy row read degraded.
     if (lacksReplica(message) && this.#restartIfMoved(now)) return;
     const reply = this.replyOf(message, query);
@@ -177,6 +179,11 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
   onTimer(now: Millis): Millis {
     const { deadlineMs } = this.command;
     if (this.#restartIfMoved(now)) return now;
+    // The deadline has passed, and a sloppy row read would answer from the replies that it has.
+    if (this.#hasBecomeConsistent) {
+      this.reply(bucketPending(this.command.bucket));
+      return now;
+    }
     for (const query of this.queries) this.#checkTimeout(now, query);
     this.checkQuorum(now);
     if (!this.isDone && this.deps.loop.hasExpired(now, this.startedAt + deadlineMs))
@@ -246,11 +253,21 @@ export abstract class PendingPage<C extends CommandOf<"scan" | "range">> extends
       isSameSet(owners, ring.owners(partition)) &&
       (!this.isStrict ||
         isSameSet(before?.pendingOwners(partition) ?? [], ring.pendingOwners(partition) ?? []));
-    if (before?.state.owners.every(isSame)) {
+    if (before?.state.owners.every(isSame) && !this.#hasBecomeConsistent) {
       this.#ring = ring;
       return false;
     }
     return this.restart(now);
+  }
+
+  /** True if the plan has the quorums of an ordinary bucket, but the current ring has a consistent one. */
+  get #hasBecomeConsistent(): boolean {
+    const [before, ring] = [this.#ring, this.deps.ring()];
+    if (before === undefined || before === ring) return false;
+    const { bucket } = this.command;
+    return (
+      consistentBucketsOf(ring.state).has(bucket) && !consistentBucketsOf(before.state).has(bucket)
+    );
   }
 
   /** Returns false if the deadline has passed. The timer then fails the request. */

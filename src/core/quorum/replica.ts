@@ -63,8 +63,11 @@ export class ReplicaHandler {
     return this.#pendingStoreOps === 0;
   }
 
-  /** Serves a request. A single read or write is handled as a batch of one. */
-  receive(now: Millis, from: NodeId, message: Message): void {
+  /**
+   * Serves a request. A single read or write is handled as a batch of one. `epoch` is that of the
+   * sender's ring, or 0 if this node is the sender.
+   */
+  receive(now: Millis, from: NodeId, message: Message, epoch = 0): void {
     if (this.#isDraining) return;
     if (message.kind === "read-batch") this.#read(now, from, message.reads);
     else if (message.kind === "read") this.#read(now, from, [message]);
@@ -74,8 +77,8 @@ export class ReplicaHandler {
       for (const node of message.relay)
         this.#deps.effects.send(node, { ...message, relay: noNodes });
       this.#write(from, [message]);
-    } else if (message.kind === "list") servePartitionPage(this.#deps, from, message);
-    else if (message.kind === "range") serveRangePage(this.#deps, from, message);
+    } else if (message.kind === "list") servePartitionPage(this.#deps, from, message, epoch);
+    else if (message.kind === "range") serveRangePage(this.#deps, from, message, epoch);
     else if (message.kind === "committed-deletes")
       this.#deps.effects.store({ kind: "unindex", tombstones: message.tombstones }, () => {});
     else if (message.kind === "committed-expiries")

@@ -2,6 +2,7 @@
 import { describe, expect, test } from "vitest";
 import type { NodeId } from "../../../src/model/base/ids.ts";
 import { keyOf } from "../../../src/model/base/key.ts";
+import { keyRangeOf } from "../../../src/model/base/key-range.ts";
 import type { Command, PutCommand, Result } from "../../../src/protocol/commands.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import type { SimClusterOptions } from "../harness/cluster-options.ts";
@@ -143,6 +144,41 @@ describe("creating a consistent bucket", () => {
     await expect(created).rejects.toThrow(/QUORUM_UNAVAILABLE.*node 4, node 5/);
     expect(cluster.ringOf(2).buckets.map(({ name }) => name)).toEqual(["locks"]);
   });
+
+  test.each(["row read", "range", "scan"] as const)(
+    "a %s at a node that missed the creation returns the acknowledged key",
+    async (listing) => {
+      const bucket = "locks@rows";
+      const owners = [0, 1, 2, 3].map(() => [1, 2, 3, 4, 5]);
+      const cluster = await startCluster({ nodes: 5, n: 5, r: 2, w: 2, owners });
+      await cluster.run(3_000);
+      const key = keyOf(bucket, Buffer.from("a/1"));
+      // Node 5 receives no ring, and only nodes 1 to 3 receive the write.
+      cluster.intercept = (from, to, { kind }) =>
+        (to === 5 && /^(ring|prepare|accept|commit|decide)/.test(kind)) ||
+        (from > 3 !== to > 3 && /^(ballot|write|hints|tree)/.test(kind));
+      await cluster.admin(1, "bucket-create", { name: bucket, consistent: true });
+      const write = { ...setCommand(cluster, "acknowledged"), key, deadlineMs: 10_000 };
+      expect(await cluster.runRequest(1, write)).toMatchObject({ kind: "stored" });
+      expect(cluster.ringOf(5).epoch).toBeLessThan(cluster.ringOf(1).epoch);
+      // Nodes 4 and 5 are a read quorum of an ordinary bucket.
+      const [isHeld, releaseAt] = [cluster.intercept, cluster.now + 2_000];
+      cluster.intercept = (from, to, message) =>
+        cluster.now < releaseAt
+          ? isHeld(from, to, message) || (from <= 3 && /^(range|list)-reply/.test(message.kind))
+          : false;
+      const page = { bucket, limit: 10, deadlineMs: 10_000 };
+      const prefix = Buffer.from(listing === "row read" ? "a/" : "");
+      const range = { range: keyRangeOf({ prefix }), reverse: false, keysOnly: false };
+      const result = await cluster.runRequest(
+        5,
+        listing === "scan"
+          ? { kind: "scan", ...page, partition: key.high >>> 30, after: undefined, prefix }
+          : { kind: "range", ...page, ...range, isSloppy: listing === "row read" },
+      );
+      expect(result).toMatchObject({ kind: "page", entries: [{ key: { low: key.low } }] });
+    },
+  );
 
   test("is refused while a removed owner and a member can form a write quorum", async () => {
     const cluster = await startCluster({ nodes: 5, partitions: 8 });
