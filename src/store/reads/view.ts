@@ -217,6 +217,9 @@ export class View implements ReadView {
 }
 
 function withOwnBytes(value: ViewValue | Promise<ViewValue>): ViewValue | Promise<ViewValue> {
-  if (typeof value !== "object" || value instanceof Promise) return value;
+  return typeof value !== "object" || value instanceof Promise ? value : copyOf(value);
+}
+
+function copyOf(value: Sibling): Sibling {
   return { ...value, value: Uint8Array.from(value.value) };
 }
