@@ -157,6 +157,14 @@ export class NodeServer implements RunningNode {
     const { vectorEntriesMax } = settings;
     const checkpoints = (): string =>
       settings.checkpoints ?? defaultCheckpointsDirectory(settings.data);
+    // The store writes and scans from its start, so it can report a failure before the server exists.
+    let isCreated = false;
+    let earlyFailure: ClusterError | undefined;
+    const earlyDamage = new Set<Partition>();
+    const onDamage = (partition: Partition): void => {
+      if (isCreated) server.#onDamage(partition);
+      else earlyDamage.add(partition);
+    };
     await deps.healer.open({
       engine,
       newActor,
@@ -171,12 +179,15 @@ export class NodeServer implements RunningNode {
       // A server keeps every header, because the stateless cursors of Redis's SCAN are tokens.
       mayOmitHeaders: !deps.hasPort && settings.redis === undefined,
       scrub: settings,
-      onDataRemoved: (partition) => server.#onDamage(partition),
+      onDataRemoved: onDamage,
       refillState: (partition) => server.#core.refillState(partition),
-      onFatal: (error) => server.#onEngineFailed(error),
+      onFatal: (error) => {
+        if (isCreated) server.#onEngineFailed(error);
+        else earlyFailure = logFailedError(error);
+      },
       onDamage: (partition, error) => {
         log.error("node.damage", { partition, why: messageOf(error) });
-        if (partition !== undefined) server.#onDamage(partition);
+        if (partition !== undefined) onDamage(partition);
       },
     });
     const { restMs } = { ...gcDefaults, ...extractTuning("cleanup", gcDefaults, settings.tuning) };
@@ -191,8 +202,14 @@ export class NodeServer implements RunningNode {
       yieldTurn: () => new Promise((resolve) => setImmediate(resolve)),
       isReserved: (key): boolean => server.#core.isReserved(key),
     });
+    if (earlyFailure !== undefined) {
+      await deps.healer.close().catch(() => undefined);
+      throw earlyFailure;
+    }
     const server: NodeServer = new NodeServer(deps, executor);
+    isCreated = true;
     server.#serve();
+    for (const partition of earlyDamage) server.#onDamage(partition);
     try {
       await deps.barrier.wait({
         peers: () => server.#ring.members.filter(({ id }) => id !== server.id),
@@ -555,9 +572,8 @@ export class NodeServer implements RunningNode {
   #onEngineFailed(error: unknown): void {
     if (this.#failure !== undefined) return;
     this.#failure = "log-failed";
-    const why = messageOf(error);
-    this.#deps.log.error("node.died", { why });
-    this.#abort(new ClusterError("LOG_FAILED", why, { cause: error, applied: "no" }));
+    this.#deps.log.error("node.died", { why: messageOf(error) });
+    this.#abort(logFailedError(error));
   }
 
   #onCoreFailed(error: unknown, during: string): void {
@@ -657,4 +673,8 @@ export class NodeServer implements RunningNode {
 function joinAbortedError(id: NodeId): ClusterError {
   const message = `the staged join of node ${id} was aborted`;
   return new ClusterError("JOIN_ABORTED", `${message}; use an empty data directory to join again`);
+}
+
+function logFailedError(cause: unknown): ClusterError {
+  return new ClusterError("LOG_FAILED", messageOf(cause), { cause, applied: "no" });
 }
