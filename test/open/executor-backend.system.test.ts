@@ -145,13 +145,16 @@ test("a local scan's context equals a requested one, also behind a Proxy and as 
 
 test.each<[string, (db: Database) => Promise<unknown>]>([
   ["counts", (db) => db.count()],
-  ["scans", (db) => db.scan().toArray()],
+  ["scans", (db) => db.scan({ prefix: "k" }).toArray()],
   ["sets", (db) => db.set("k", 1)],
   ["failed conditions", (db) => db.set("k", 1, { ifPresent: true }).catch(() => {})],
+  ["gets that cannot decode the value", (db) => db.get("text").catch(() => {})],
+  ["batches that cannot decode a value", (db) => db.getMany(["k", "text"]).catch(() => {})],
   ["batches that delete nothing", (db) => db.deleteMany(["a", "b"])],
-  ["clears that delete nothing", (db) => db.clear()],
+  ["clears that delete nothing", (db) => db.clear({ prefix: "k" })],
 ])("a loop of %s lets other callbacks run", async (_name, call) => {
   const db = await opened(":memory:");
+  await db.set("text", "not JSON", { valueEncoding: "utf8" });
   let hasRun = false;
   setImmediate(() => {
     hasRun = true;

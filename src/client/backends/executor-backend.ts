@@ -81,9 +81,13 @@ export class ExecutorBackend implements Backend {
       const durable = this.#executor.foundAfter(commit, value, context, call);
       return durable.then((found) => convert(found, key, codec));
     }
-    // The comparison shows that `T` is the type of a decoded result.
-    if (convert === decoded) return node.resolve(decodedFoundOf(value, context, codec, key) as T);
-    return node.resolve(convert(foundBytesOf(value, context), key, codec));
+    try {
+      // The comparison shows that `T` is the type of a decoded result.
+      if (convert === decoded) return node.resolve(decodedFoundOf(value, context, codec, key) as T);
+      return node.resolve(convert(foundBytesOf(value, context), key, codec));
+    } catch (error) {
+      return rejectRead(node, error);
+    }
   }
 
   readMany(list: ReadList): Promise<Found<unknown>[]> {
@@ -91,7 +95,11 @@ export class ExecutorBackend implements Backend {
     const isFree = this.#hasNoCalls || list.names.every((name) => this.#isFree(name));
     const queue = (): Promise<Found<unknown>[]> => this.#client.readMany(list);
     if (node === undefined || !isFree) return queue();
-    return readAtOneInstant(this.#executor, node, this.#bucket, list, queue) ?? queue();
+    try {
+      return readAtOneInstant(this.#executor, node, this.#bucket, list, queue) ?? queue();
+    } catch (error) {
+      return rejectRead(node, error);
+    }
   }
 
   update<Change, Result>(
@@ -205,4 +213,10 @@ export class ExecutorBackend implements Backend {
       queue.isFree(name) && (update?.kind !== "append" || queue.isFree(name + placeholderSuffix))
     );
   }
+}
+
+/** Rejects in a later turn if this one has no time left. A loop that retries the read would otherwise block timers. */
+async function rejectRead(node: LocalNode, error: unknown): Promise<never> {
+  await node.resolve(undefined);
+  throw error;
 }
