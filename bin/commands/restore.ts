@@ -49,11 +49,16 @@ async function restore(invocation: Invocation): Promise<void> {
   const { id, clusterId, address } = restored;
   const cluster = whole === undefined ? "cluster" : "new cluster";
   const newIdNote = "the cluster ID has changed: restore every node, then restart all clients\n";
+  const { noPortAddress } = await import("../../src/server/membership/identity.ts");
+  const nextStep =
+    address === noPortAddress
+      ? `to use the database, pass ${data} to open() or to kvctl --db\n`
+      : "start the node with this command, adding its original --config or TLS and credential flags:" +
+        `\n  kvctl serve --data ${data} --listen ${address}\n`;
   const text =
     `restored node ${id} of ${cluster} ${clusterId.slice(0, 8)} to ${data}\n` +
     (whole === undefined ? "" : newIdNote) +
-    "start the node with this command, adding its original --config or TLS and credential flags:" +
-    `\n  kvctl serve --data ${data} --listen ${address}\n`;
+    nextStep;
   await output.result(restored, text);
 }
 

@@ -2,6 +2,7 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
+import { open } from "../../src/index.ts";
 import { scrape } from "../server/metrics/scrape.ts";
 import { serve } from "../support/kvctl-process.mjs";
 import { timeouts } from "../support/timeouts.mjs";
@@ -130,4 +131,18 @@ test("invalid checkpoint and restore commands fail with the expected error code"
     expect(result, result.stderr).toMatchObject({ code: exit, stdout: "" });
     expect(JSON.parse(result.stderr)).toMatchObject({ error: { code } });
   }
+});
+
+test("the restored checkpoint of a local database opens, and kvctl names no address for it", async () => {
+  const [source, copy, data] = [join(scratch(), "a"), join(scratch(), "b"), join(scratch(), "c")];
+  {
+    await using db = await open(source, { node: { partitions: 4 } });
+    await db.set("kept", 1);
+  }
+  expect((await kvctlInProcess(["--db", source, "checkpoint", copy])).code).toBe(0);
+  const { stdout } = await kvctlInProcess(["restore", copy, "--data", data, "--whole", "first"]);
+  expect(stdout).toContain(`pass ${data} to open()`);
+  expect(stdout).not.toContain("--listen");
+  await using db = await open(data);
+  expect((await db.get("kept")).value).toBe(1);
 });
