@@ -14,7 +14,6 @@
  * it runs in the simulator.
  */
 
-import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Execution, ExecutorView } from "../core/base/execution.ts";
 import { highestPromiseIn, promisesRecordName } from "../core/consistent/promises.ts";
 import type { ReceiptLimits } from "../core/consistent/receipts.ts";
@@ -23,11 +22,12 @@ import type { StoreOutcome, StoreWork } from "../core/events.ts";
 import { validateKey, validateOperations, validateUpdate } from "../core/requests/validate.ts";
 import { evaluateOperations } from "../core/transactions/operations.ts";
 import { Transaction } from "../core/transactions/transaction.ts";
-import { isClusterError, toError } from "../errors.ts";
+import { toError } from "../errors.ts";
 import { type Failed, failed } from "../model/base/failure.ts";
 import type { Millis, NodeId } from "../model/base/ids.ts";
 import { type Key, keyOf } from "../model/base/key.ts";
 import { deadlineMsDefault, scanPageBytesTarget } from "../model/base/limits.ts";
+import type { ReadView } from "../model/base/local-reads.ts";
 import type { Random } from "../model/base/random.ts";
 import { logIds, supports } from "../model/ring/features.ts";
 import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
@@ -45,7 +45,9 @@ import { isExpired, type Versions } from "../model/versions/versions.ts";
 import type { AtomicCommand, CommandOf, ResultOf } from "../protocol/commands.ts";
 import type {
   Commit,
+  ListedKey,
   LocalCalls,
+  LocalDeletes,
   LocalRead,
   LocalRefusal,
   LocalTransaction,
@@ -55,8 +57,15 @@ import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { NewestRecords } from "../store/records/newest-records.ts";
 import { ExecutorBallot } from "./ballot.ts";
 import { Commands, type Report } from "./commands.ts";
+import { type DeleteDeps, deletePage } from "./deletes.ts";
 import { DueExpiries } from "./due-expiries.ts";
-import { type AccessContext, KeyAccess, MustWait, type ServedBucket } from "./key-access.ts";
+import {
+  type AccessContext,
+  decline,
+  KeyAccess,
+  MustWait,
+  type ServedBucket,
+} from "./key-access.ts";
 import { runTransaction, type TransactionDeps } from "./transactions.ts";
 
 export interface ExecutorStore {
@@ -100,7 +109,6 @@ export class Executor implements LocalCalls, ExecutorView {
   readonly #context: AccessContext;
   readonly #commands: Commands;
   readonly #wasActive: boolean;
-  readonly #endListeners: (() => void)[] = [];
   #isActive: boolean;
   /** Empty unless the executor is active. */
   #buckets = noBuckets;
@@ -170,10 +178,6 @@ export class Executor implements LocalCalls, ExecutorView {
     return records.fatalFailure !== undefined || records.mayBeWriting(key);
   }
 
-  onEnd(listener: () => void): void {
-    this.#endListeners.push(listener);
-  }
-
   /** Call when the node installs a ring. */
   setRing(ring: RingState): void {
     const { random } = this.#options;
@@ -194,7 +198,6 @@ export class Executor implements LocalCalls, ExecutorView {
     this.#isActive = false;
     this.#bucketsAtEnd = this.#buckets;
     this.#buckets = noBuckets;
-    for (const listener of this.#endListeners.splice(0)) listener();
   }
 
   /**
@@ -249,6 +252,19 @@ export class Executor implements LocalCalls, ExecutorView {
     } finally {
       access.release();
     }
+  }
+
+  deleteKeys(keys: readonly ListedKey[], listedIn?: ReadView): LocalDeletes | undefined {
+    const { bucket } = keys[0]!;
+    const records = this.#recordsForCall(bucket);
+    if (records === undefined) return undefined;
+    const deps: DeleteDeps = {
+      records,
+      newAccess: () => this.#newAccess(records, bucket),
+      isHeld: (key) => this.#isHeld(key),
+      update: (key, update) => this.update(key, update),
+    };
+    return deletePage(deps, keys, listedIn?.isCurrent === true);
   }
 
   runOperations(operations: readonly KeyOperation[]): LocalTransaction | LocalRefusal | undefined {
@@ -393,13 +409,6 @@ function updateKey(access: KeyAccess, key: Key, update: Update): LocalUpdate | L
   const value = writtenValueOf(version, outcome.state, Math.floor(wallTime));
   access.writeValue(key, stored, value, version);
   return { kind: "updated", value, version, count: outcome.count, commit: access.commit };
-}
-
-/** The caller's request then waits, or meets the error again and reports it. */
-function decline(error: unknown): undefined {
-  if (error instanceof MustWait) error.until.catch(() => {});
-  else if (!isClusterError(error) && !isEngineError(error)) throw error;
-  return undefined;
 }
 
 function servedBucketsOf({ buckets }: RingState): ReadonlyMap<string, ServedBucket> {

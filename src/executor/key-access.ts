@@ -3,6 +3,7 @@
  * throws `MustWait` before it has changed any value, and the call runs again from its start.
  */
 
+import { isEngineError } from "../../native-free-engine/errors.ts";
 import type { Term } from "../core/consistent/elections.ts";
 import {
   committedWritesOf,
@@ -12,7 +13,7 @@ import {
 } from "../core/consistent/lock-steps.ts";
 import { type ReceiptLimits, Receipts } from "../core/consistent/receipts.ts";
 import { recordOf } from "../core/consistent/register.ts";
-import { ClusterError } from "../errors.ts";
+import { ClusterError, isClusterError } from "../errors.ts";
 import type { Millis, NodeId } from "../model/base/ids.ts";
 import { type Key, keyOf } from "../model/base/key.ts";
 import { type Ballot, stampOf } from "../model/versions/ballots.ts";
@@ -38,6 +39,13 @@ export class MustWait {
   constructor(until: Promise<unknown>) {
     this.until = until;
   }
+}
+
+/** Returns undefined from a call of `LocalCalls`. Its request then waits, or meets the error again and reports it. */
+export function decline(error: unknown): undefined {
+  if (error instanceof MustWait) error.until.catch(() => {});
+  else if (!isClusterError(error) && !isEngineError(error)) throw error;
+  return undefined;
 }
 
 /** What all runs share. */
@@ -133,8 +141,13 @@ export class KeyAccess {
 
   /** Writes a value, or a tombstone, with the receipts of the record that `read` returned. */
   writeValue(key: Key, stored: Versions, value: Sibling | undefined, stamp: Dot): void {
+    this.write(key, this.recordOf(stored, value, stamp));
+  }
+
+  /** Returns the record that `writeValue` stores. */
+  recordOf(stored: Versions, value: Sibling | undefined, stamp: Dot): Versions {
     const [time, receipts] = [Math.floor(this.wallTime), new Receipts(stored, this)];
-    this.write(key, recordOf(stored, value ? [value] : [], stamp, time, receipts));
+    return recordOf(stored, value ? [value] : [], stamp, time, receipts);
   }
 
   /** Replaces a record that this run has read. Throws if the store refuses the write. */

@@ -2,6 +2,7 @@
 
 import type { Failed } from "../model/base/failure.ts";
 import type { Key } from "../model/base/key.ts";
+import type { ReadView } from "../model/base/local-reads.ts";
 import type { KeyOperation, OperationResult } from "../model/updates/atomic.ts";
 import type { Update } from "../model/updates/update.ts";
 import type { Dot, Sibling } from "../model/versions/versions.ts";
@@ -41,6 +42,18 @@ export interface LocalTransaction extends Outcome {
   readonly hasWritten: boolean;
 }
 
+export interface ListedKey extends Key {
+  /** A copy of the key entry that the listing has found, if that holds the key's record. */
+  readonly entry?: Uint8Array | undefined;
+}
+
+export interface LocalDeletes {
+  /** The keys that the call has left unchanged, because they need a request. */
+  readonly skipped: ReadonlySet<ListedKey>;
+  /** The other keys are deleted once all of these have succeeded. */
+  readonly commits: ReadonlySet<Commit>;
+}
+
 /** The call is invalid, or its operation has failed, as on a false condition. It has changed nothing. */
 export interface LocalRefusal extends Outcome {
   readonly kind: "refused";
@@ -59,10 +72,13 @@ export interface LocalCalls {
   readonly pendingCommit: Commit | undefined;
   /** True for a consistent bucket, while the executor is active. */
   serves(bucket: string): boolean;
-  /** Calls `listener` when `isActive` becomes false. */
-  onEnd(listener: () => void): void;
   read(key: Key): LocalRead | undefined;
   update(key: Key, update: Update): LocalUpdate | LocalRefusal | undefined;
+  /**
+   * Deletes one or more distinct keys of one bucket, not atomically. `listedIn` is the view in which their
+   * entries were found, and may be closed.
+   */
+  deleteKeys(keys: readonly ListedKey[], listedIn?: ReadView): LocalDeletes | undefined;
   /** Runs a transaction. All keys must be in one bucket. */
   runOperations(operations: readonly KeyOperation[]): LocalTransaction | LocalRefusal | undefined;
 }

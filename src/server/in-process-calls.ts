@@ -21,7 +21,9 @@ import type { Update } from "../model/updates/update.ts";
 import type { SignVersion } from "../protocol/codec/signed-context.ts";
 import type {
   Commit,
+  ListedKey,
   LocalCalls,
+  LocalDeletes,
   LocalRead,
   LocalRefusal,
   LocalTransaction,
@@ -143,6 +145,20 @@ export class InProcessCalls implements LocalNode {
     return outcome;
   }
 
+  deleteKeys(keys: readonly ListedKey[], listedIn?: ReadView): LocalDeletes | undefined {
+    const { stats, counters, requests } = this.#deps;
+    const deletes = this.#executor.deleteKeys(keys, listedIn);
+    if (deletes === undefined) return undefined;
+    const outcome = { kind: "updated", commit: [...deletes.commits].at(-1) } as const;
+    for (const key of keys) {
+      if (deletes.skipped.has(key)) continue;
+      counters.requests.increment("update");
+      requests.keySampler.record(true, key.bucket, key.bytes);
+      this.#record(stats.delete, outcome, 0);
+    }
+    return deletes;
+  }
+
   runOperations(operations: readonly KeyOperation[]): LocalTransaction | LocalRefusal | undefined {
     const { stats, counters, requests } = this.#deps;
     const outcome = this.#isFull ? undefined : this.#executor.runOperations(operations);
@@ -225,7 +241,7 @@ export class InProcessCalls implements LocalNode {
   /** The duration of a write is that of its commit, from the commit's first write. */
   #record(
     stats: RequestStats,
-    outcome: LocalUpdate | LocalTransaction | LocalRefusal,
+    outcome: Pick<LocalUpdate | LocalTransaction, "kind" | "commit"> | LocalRefusal,
     resultBytes: number,
   ): void {
     const { commit } = outcome;

@@ -20,7 +20,7 @@ export interface Transport {
  * The executor and the views of a node in this thread (server/in-process-calls.ts). Its calls return a refusal
  * only for a false condition. They leave any other error to a request.
  */
-export interface LocalNode extends Omit<LocalCalls, "isActive" | "onEnd"> {
+export interface LocalNode extends Omit<LocalCalls, "isActive"> {
   readonly id: NodeId;
   readonly signVersion: SignVersion;
   /** False once the calls have taken 1 ms of this event-loop turn. */

@@ -15,9 +15,9 @@ import { AsyncResource } from "node:async_hooks";
 import { deleteScannedKeys, type KeyPages } from "../../calls/clear.ts";
 import { ClusterError, isClusterError, throwIfFailed } from "../../errors.ts";
 import { type Key, toMapKey } from "../../model/base/key.ts";
+import type { ReadView } from "../../model/base/local-reads.ts";
 import { checkRowRange } from "../../model/base/rows.ts";
 import { consistentBucketsOf } from "../../model/ring/consistent-buckets.ts";
-import type { Commit } from "../../protocol/local-calls.ts";
 import type { ClearOptions, Deleted } from "../api.ts";
 import type { ClientDeps, PendingClear } from "../client-deps.ts";
 import { NameRange } from "../convert/key-names.ts";
@@ -41,7 +41,6 @@ export interface EarlyDelete {
 }
 
 const deletesPerBatch = 256;
-const deletion = { kind: "delete", condition: undefined } as const;
 let clearCount = 0;
 
 export class Clear implements PendingClear, Task<number> {
@@ -59,6 +58,8 @@ export class Clear implements PendingClear, Task<number> {
   readonly #queuedDeletes = new Map<string, Promise<Deleted>>();
   readonly #options: ClearOptions;
   #gate: AppendGate | undefined;
+  /** The view from which the current page was listed, if the node is in this thread. */
+  #view: ReadView | undefined;
   #lastDeletedName = "";
   #hasDeleted = false;
 
@@ -118,7 +119,7 @@ export class Clear implements PendingClear, Task<number> {
   async run(call: QueuedCall): Promise<number> {
     await waitForEarlierWrites(this.#deps, this.#scan, this.#scan.bucket, call);
     let skippedCount = 0;
-    const count = await deleteScannedKeys(keyPagesOf(this.#deps, this.#scan), {
+    const count = await deleteScannedKeys(this.#keyPages(), {
       batchSize: deletesPerBatch,
       deletePage: (keys) => this.#deleteOnExecutor(keys, call),
       deleteKey: (key) => {
@@ -137,6 +138,22 @@ export class Clear implements PendingClear, Task<number> {
     return count - skippedCount + early.filter(({ existed }) => existed).length;
   }
 
+  /** Each page of a node in this thread has its own view, so that no view keeps the deleted values on disk. */
+  async *#keyPages(): KeyPages {
+    const [{ executor }, scan] = [this.#deps, this.#scan];
+    let rest = scan;
+    for (;;) {
+      const node = executor?.nodeFor(scan.bucket, scan);
+      this.#view = node?.pin(scan.bucket);
+      if (executor === undefined || node === undefined || this.#view === undefined) break;
+      const { keys, isLast } = await firstKeysInView(executor, node, this.#view, rest);
+      yield keys.map((key) => ({ key }));
+      if (isLast) return;
+      rest = { ...scan, after: keys.at(-1) };
+    }
+    for await (const { entries } of bucketPages(this.#deps, rest, scan.bucket)) yield entries;
+  }
+
   /** Returns the keys that the executor has not deleted. */
   async #deleteOnExecutor(keys: readonly Key[], call: QueuedCall): Promise<readonly Key[]> {
     const { executor, queue } = this.#deps;
@@ -146,12 +163,11 @@ export class Clear implements PendingClear, Task<number> {
     const isAlone = queue.busyKeyCount === 1 && this.#earlyDeletes.size === 0;
     const isFree = (name: string): boolean =>
       !this.#earlyDeletes.has(name) && !queue.hasCallOf(name);
-    const commits = new Set<Commit>();
-    const others = keys.filter((key) => {
-      const outcome = isAlone || isFree(toMapKey(key)) ? node.update(key, deletion) : undefined;
-      if (outcome?.kind === "updated" && outcome.commit) commits.add(outcome.commit);
-      return outcome?.kind !== "updated";
-    });
+    const busy = new Set(isAlone ? [] : keys.filter((key) => !isFree(toMapKey(key))));
+    const free = keys.filter((key) => !busy.has(key));
+    const deletes = free.length > 0 ? node.deleteKeys(free, this.#view) : undefined;
+    const commits = deletes?.commits ?? [];
+    const others = keys.filter((key) => !deletes || busy.has(key) || deletes.skipped.has(key));
     // A later call of these keys causes no early delete from now on, so their deletes must be queued.
     this.#lastDeletedName = toMapKey(keys.at(-1)!);
     this.#queuedDeletes.clear();
@@ -181,20 +197,4 @@ export class Clear implements PendingClear, Task<number> {
 
 function isUnapplied(outcome: PromiseSettledResult<unknown>): boolean {
   return outcome.status === "rejected" && outcome.reason?.applied === "no";
-}
-
-/** Each page of a node in this thread has its own view, so that no view keeps the deleted values on disk. */
-async function* keyPagesOf(deps: ClientDeps, scan: BucketScan): KeyPages {
-  const { executor } = deps;
-  let rest = scan;
-  for (;;) {
-    const node = executor?.nodeFor(scan.bucket, scan);
-    const view = node?.pin(scan.bucket);
-    if (executor === undefined || node === undefined || view === undefined) break;
-    const { keys, isLast } = await firstKeysInView(executor, node, view, rest);
-    yield keys.map((key) => ({ key }));
-    if (isLast) return;
-    rest = { ...scan, after: keys.at(-1) };
-  }
-  for await (const { entries } of bucketPages(deps, rest, scan.bucket)) yield entries;
 }

@@ -1,13 +1,14 @@
 /** Lists or counts the keys of one view of a sole member in this thread. A view shows one instant. */
 
 import { utf8Slice } from "../../../native-free-engine/base/text.ts";
-import { type Key, keyOf } from "../../model/base/key.ts";
+import { LazyKey } from "../../model/base/key.ts";
 import { rangeAfter } from "../../model/base/key-range.ts";
 import { pageKeysMax } from "../../model/base/limits.ts";
 import type { ReadView, ViewListing, VisitEntry } from "../../model/base/local-reads.ts";
-import { allocateInSlab, copyRange, copyToSlab } from "../../model/base/slab.ts";
+import { copyRangeToSlab, copyToSlab } from "../../model/base/slab.ts";
 import type { Sibling } from "../../model/versions/versions.ts";
 import type { SignVersion } from "../../protocol/codec/signed-context.ts";
+import type { ListedKey } from "../../protocol/local-calls.ts";
 import type { BytesInput, Found } from "../api.ts";
 import type { LocalNode } from "../connection/transport.ts";
 import { LazyContext } from "../convert/lazy-context.ts";
@@ -92,19 +93,23 @@ export async function countInView(
   }
 }
 
+class KeyWithEntry extends LazyKey implements ListedKey {
+  entry: Uint8Array | undefined;
+}
+
 /** Returns the first keys of a listing, at least one unless `isLast`, and closes the view. */
 export async function firstKeysInView(
   executor: ExecutorCalls,
   node: LocalNode,
   view: ReadView,
   scan: BucketScan,
-): Promise<{ readonly keys: readonly Key[]; readonly isLast: boolean }> {
+): Promise<{ readonly keys: readonly ListedKey[]; readonly isLast: boolean }> {
   const pages = new ViewPages(executor, node, view, scan);
-  const keys: Key[] = [];
-  const visit: VisitEntry = (buffer, start, end) => {
-    const bytes = allocateInSlab(end - start);
-    copyRange(buffer, start, bytes.length, bytes, 0);
-    keys.push(keyOf(scan.bucket, bytes));
+  const keys: ListedKey[] = [];
+  const visit: VisitEntry = (buffer, start, end, _value, entry) => {
+    const key = new KeyWithEntry(scan.bucket, copyRangeToSlab(buffer, start, end - start));
+    key.entry = entry && copyRangeToSlab(entry.bytes, entry.valueAt, entry.valueLength);
+    keys.push(key);
   };
   try {
     while (keys.length === 0 && !pages.isDone) await pages.read(pageKeysMax, visit);

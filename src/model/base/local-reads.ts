@@ -1,5 +1,6 @@
 /** The reads of a sole member's consistent buckets, as their callers see them (store/reads/). */
 
+import type { CursorEntry } from "../../../native-free-engine/base/cursor.ts";
 import type { Sibling, Versions } from "../versions/versions.ts";
 import { type Failed, failed } from "./failure.ts";
 import type { Key } from "./key.ts";
@@ -7,14 +8,16 @@ import type { KeyRange } from "./key-range.ts";
 
 /**
  * Receives one key, as `keyBuffer[keyStart, keyEnd)`, and its value unless the listing has `keysOnly`.
- * The key's and the value's bytes are valid only during the call, and must not be changed. The function
- * must not throw or read the database.
+ * With `keysOnly`, a small record without an expiry time comes with its undecoded key entry instead.
+ * All bytes are valid only during the call, and must not be changed. The function must not throw or read
+ * the database.
  */
 export type VisitEntry = (
   keyBuffer: Uint8Array,
   keyStart: number,
   keyEnd: number,
   value: Sibling | undefined,
+  entry: Pick<CursorEntry, "bytes" | "valueAt" | "valueLength"> | undefined,
 ) => void;
 
 export interface ViewQuery {
@@ -49,6 +52,8 @@ export type ViewValue = Sibling | undefined | "expired";
  * release it.
  */
 export interface ReadView {
+  /** True only if the view's records are still the newest. It can be true for a closed view. */
+  readonly isCurrent: boolean;
   /** Ends the view's previous listing. */
   list(query: ViewQuery): ViewListing;
   /** A synchronous result's bytes are valid only until the next read. */

@@ -16,8 +16,13 @@ let usedBytes = 0;
 
 /** Copies the first `length` bytes. The caller owns the copy. */
 export function copyToSlab(bytes: Uint8Array, length = bytes.length): Uint8Array {
+  return copyRangeToSlab(bytes, 0, length);
+}
+
+/** Like `copyToSlab`, for the `length` bytes at offset `from`. */
+export function copyRangeToSlab(bytes: Uint8Array, from: number, length: number): Uint8Array {
   const copy = length > slabAllocationBytesMax ? new Uint8Array(length) : allocateInSlab(length);
-  copyRange(bytes, 0, length, copy, 0);
+  copyRange(bytes, from, length, copy, 0);
   return copy;
 }
 

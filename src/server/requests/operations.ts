@@ -122,7 +122,6 @@ export interface RedisKeys extends Pick<RedisAtomic, "revisions"> {
   readonly keys: readonly Key[];
 }
 
-const deletion = { kind: "delete", condition: undefined } as const;
 const deletesPerBatch = 128;
 
 /** The operations of one authenticated caller. */
@@ -279,19 +278,16 @@ export class Operations {
       authorizeCommand(this.#caller.principal, { ...command, key }) !== undefined;
     if (options.w !== undefined || keys.some(isForbidden)) return keys;
     const { node, keySampler, isDraining } = this.#requests;
-    const results = keys.map((key) =>
-      isDraining ? undefined : node.executor.update(key, deletion),
-    );
-    const commits = new Set(results.flatMap((result) => result?.commit ?? []));
+    const deletes = isDraining ? undefined : node.executor.deleteKeys(keys);
+    if (deletes === undefined) return keys;
+    const { skipped, commits } = deletes;
     const failures = await Promise.all(
       [...commits].map((one) => new Promise<Failed | undefined>((resolve) => one.onEnd(resolve))),
     );
     // An ordinary delete succeeds if the failed commit was applied, and otherwise reports the cause.
     if (failures.some(Boolean)) return keys;
-    return keys.filter((key, index) => {
-      if (results[index]?.kind === "updated") keySampler.record(true, key.bucket, key.bytes);
-      return results[index]?.kind !== "updated";
-    });
+    for (const key of keys) if (!skipped.has(key)) keySampler.record(true, key.bucket, key.bytes);
+    return keys.filter((key) => skipped.has(key));
   }
 
   /** Validates and authorizes a key, so that a forbidden write neither buffers its value nor reads. */

@@ -111,8 +111,13 @@ export function placeByToken(versions: Versions, actors: ActorIndex, layout: Lay
 
 /** A sole member has no replica that could bring back the deleted value. */
 export function omitsTombstone(versions: Versions, { omitsHeaders }: Layout): boolean {
+  return omitsHeaders && isBareTombstone(versions);
+}
+
+/** True for the tombstone of a consistent key that holds nothing but its stamp. */
+export function isBareTombstone(versions: Versions): boolean {
   const { siblings, vector, dots, operations, receipts } = versions;
-  if (!omitsHeaders || siblings.length > 0 || receipts !== undefined) return false;
+  if (siblings.length > 0 || receipts !== undefined) return false;
   return vector.length === 1 && dots.length + operations.length === 0 && isBallot(vector[0]!.actor);
 }
 

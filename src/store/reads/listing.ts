@@ -250,7 +250,7 @@ export class Listing implements ViewListing, Disposable {
       return this.#find(cursor, this.#keysOnly ? copyRangeForCaller(bytes, at, length) : undefined);
     // Saves a listing of keys the decoding of most records.
     if (this.#keysOnly && holdsLastingValue(bytes, at, at + length, this.view.deps.actors)) {
-      this.#onKey(cursor, undefined);
+      this.#onKey(cursor, undefined, cursor.entry);
       return undefined;
     }
     const record = this.view.decode(bytes, at, at + length);
@@ -289,10 +289,10 @@ export class Listing implements ViewListing, Disposable {
     this.#onKey(cursor, this.#keysOnly ? undefined : value);
   }
 
-  #onKey(cursor: RawCursor, value: Parameters<VisitEntry>[3]): void {
+  #onKey(cursor: RawCursor, value: Parameters<VisitEntry>[3], entry?: CursorEntry): void {
     this.keyCount += 1;
     if (this.#expiredRun !== undefined) this.#endExpiredRun();
-    this.#visit?.(keyBuffer, this.#keyStart, loadKey(cursor.entry), value);
+    this.#visit?.(keyBuffer, this.#keyStart, loadKey(cursor.entry), value, entry);
   }
 
   /** Skips the range of expired keys that has this key, or else collects the key for a new range. */

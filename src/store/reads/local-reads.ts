@@ -26,8 +26,6 @@ import type { Listing } from "./listing.ts";
 import { View, type ViewDeps, type ViewOwner } from "./view.ts";
 
 export interface LocalReadsDeps extends ViewDeps {
-  /** False once the store is closed, or a write has failed, which the counts may still include. */
-  isSound(): boolean;
   /** Like `sleep`, but does not keep the process alive. */
   idleSleep(ms: number): Promise<void>;
 }

@@ -33,6 +33,8 @@ import { resolveLock } from "./locked-record.ts";
 export interface ViewDeps extends StoreContext {
   readonly actors: ActorIndex;
   readonly expiredRanges: ExpiredRanges;
+  /** False once the store is closed, or a write has failed, which the counts may still include. */
+  isSound(): boolean;
   /** Returns the `createdIn` of a consistent bucket, which its locks name. */
   bucketEpochOf(bucket: string): number;
   /** Reports damage to the healer, and returns the error that a caller gets. */
@@ -103,6 +105,12 @@ export class View implements ReadView {
 
   get isClosed(): boolean {
     return this.#closedBecause !== undefined;
+  }
+
+  get isCurrent(): boolean {
+    const { idleWriteCount, deps } = this;
+    if (idleWriteCount === undefined || !deps.isSound()) return false;
+    return idleWriteCount === deps.expiredRanges.idleWriteCount;
   }
 
   list(query: ViewQuery): Listing {

@@ -90,9 +90,12 @@ export class NewestRecords {
     return undefined;
   }
 
-  /** Keeps the key's record in memory until `unpin`. It has a `load` if its read waits or has failed. */
-  pin(key: Key): CachedRecord {
-    return this.#deps.records.cache.pin(key, selfTarget, false, false);
+  /**
+   * Keeps the key's record in memory until `unpin`. It has a `load` if its read waits or has failed. `entry`
+   * saves that read, and must be the key entry that holds the record in the engine now.
+   */
+  pin(key: Key, entry?: Uint8Array): CachedRecord {
+    return this.#deps.records.cache.pin(key, selfTarget, false, false, entry);
   }
 
   unpin(record: CachedRecord): void {

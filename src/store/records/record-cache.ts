@@ -73,10 +73,17 @@ export class RecordCache {
   }
 
   /**
-   * Caches a record until `unpin`. `isAbsent` saves the read if the engine is known to lack it. A caller that
-   * pins the record again after waiting for its read must clear `retriesRead`, or it would never see the error.
+   * Caches a record until `unpin`. `isAbsent` saves the read if the engine is known to lack it, and `stored`
+   * if its bytes are known. A caller that pins the record again after waiting for its read must clear
+   * `retriesRead`, or it would never see the error.
    */
-  pin(key: Key, target: NodeId, isAbsent: boolean, retriesRead = true): CachedRecord {
+  pin(
+    key: Key,
+    target: NodeId,
+    isAbsent: boolean,
+    retriesRead = true,
+    stored?: Uint8Array,
+  ): CachedRecord {
     let last: CachedRecord | undefined;
     for (let record = this.#byHash.get(key.low); record !== undefined; record = record.next) {
       last = record;
@@ -98,7 +105,7 @@ export class RecordCache {
     };
     if (last === undefined) this.#byHash.add(key.low, record);
     else last.next = record;
-    if (!isAbsent) this.#load(record);
+    if (!isAbsent) this.#load(record, stored);
     return record;
   }
 
@@ -133,9 +140,9 @@ export class RecordCache {
       for (let record = this.#byHash.get(low); record; record = record.next) yield record;
   }
 
-  #load(record: CachedRecord): void {
+  #load(record: CachedRecord, stored?: Uint8Array): void {
     try {
-      const bytes = this.#source.fetch(record.key, record.target);
+      const bytes = stored ?? this.#source.fetch(record.key, record.target);
       if (bytes instanceof Promise) record.load = this.#finishLoad(record, bytes);
       else this.#setLoaded(record, bytes);
     } catch (error) {

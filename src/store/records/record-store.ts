@@ -450,6 +450,7 @@ export class RecordStore {
       key,
       before.digest === undefined ? undefined : before.versions,
       next.digest === undefined ? undefined : next.versions,
+      cached.ownsKeyEntry,
     );
     this.#deps.swept.recordChange(key, before.versions, next.versions);
     this.#deps.locks.recordChange(key, before.versions, next.versions);

@@ -73,12 +73,16 @@ export class BucketCounts {
   /** True once a bucket was left uncounted because of `entriesMax`. */
   hasOverflowed = false;
 
-  /** Counts a write. `before` is undefined for a new key, and `after` for a removed key. */
+  /**
+   * Counts a write. `storedBefore` is undefined for a new key, and `storedAfter` for a removed key. A caller
+   * that knows `hasOwnToken(key)` passes it as `isOwnToken`, which saves an MD5 hash.
+   */
   recordChange(
     partition: Partition,
     key: Key,
     storedBefore: Versions | undefined,
     storedAfter: Versions | undefined,
+    isOwnToken?: boolean,
   ): void {
     const recordBefore = storedBefore && countedPartOf(storedBefore);
     const recordAfter = storedAfter && countedPartOf(storedAfter);
@@ -112,7 +116,7 @@ export class BucketCounts {
     adjustKind(counts, kindAfter, 1);
     // Listings omit a copy under a wrong token. The test hashes the key, so locks and overwrites skip it.
     const added = Number(kindBefore === "deleted") - Number(kindAfter === "deleted");
-    if (added !== 0 && !hasOwnToken(key)) counts.uncertain += added;
+    if (added !== 0 && !(isOwnToken ?? hasOwnToken(key))) counts.uncertain += added;
     if (isZero(counts) && !this.#unscanned.has(partition)) {
       buckets.delete(key.bucket);
       this.#entryCount -= 1;

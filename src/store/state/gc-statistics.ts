@@ -69,12 +69,17 @@ export class GcStatistics {
     this.#leafLayout = new MerkleTree({ partition: 0, partitions });
   }
 
-  /** Counts a write. `before` is undefined for a new key, and `after` for a removed key. */
-  recordChange(key: Key, before: Versions | undefined, after: Versions | undefined): void {
+  /** Counts a write. See `BucketCounts.recordChange`. */
+  recordChange(
+    key: Key,
+    before: Versions | undefined,
+    after: Versions | undefined,
+    isOwnToken?: boolean,
+  ): void {
     const partition = partitionOf(key, this.#byPartition.length);
     const stats = this.#byPartition[partition];
     if (stats === undefined) return;
-    this.buckets.recordChange(partition, key, before, after);
+    this.buckets.recordChange(partition, key, before, after, isOwnToken);
     if (before !== undefined) {
       this.bucketDigests.toggle(key, before);
       adjustKeyCounts(stats, before, -1);

@@ -11,6 +11,7 @@
 import type { Key } from "../../model/base/key.ts";
 import { stampOf } from "../../model/versions/ballots.ts";
 import { compareDots, noVersions, type Versions } from "../../model/versions/versions.ts";
+import { isBareTombstone } from "../encoding/placement.ts";
 
 const slotCount = 16_384;
 
@@ -22,6 +23,11 @@ export class RecentDeletes {
     const stamp = stampOf(record);
     const known = this.#tombstones[key.low % slotCount]?.vector[0];
     if (stamp === undefined || (known !== undefined && compareDots(known, stamp) >= 0)) return;
+    // Saves the keys of a `clear`, which share one tombstone, a copy each.
+    if (isBareTombstone(record)) {
+      this.#tombstones[key.low % slotCount] = record;
+      return;
+    }
     const time = (record.siblings.at(-1) ?? record.vector.at(-1))!.time;
     const vector = [{ actor: stamp.actor, counter: stamp.counter, time }];
     this.#tombstones[key.low % slotCount] = { ...noVersions, vector };

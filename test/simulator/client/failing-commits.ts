@@ -31,9 +31,14 @@ export function failingAtExit(
       return wrap(executor.pendingCommit);
     },
     serves: (bucket) => executor.serves(bucket),
-    onEnd: (listener) => executor.onEnd(listener),
     read: (key) => wrapped(executor.read(key)),
     update: (key, update) => wrapped(executor.update(key, update)),
+    deleteKeys(keys, listedIn) {
+      const deletes = executor.deleteKeys(keys, listedIn);
+      return (
+        deletes && { ...deletes, commits: new Set([...deletes.commits].map((one) => wrap(one)!)) }
+      );
+    },
     runOperations: (operations) => wrapped(executor.runOperations(operations)),
   };
 }

@@ -1,7 +1,12 @@
 /** A sole member deletes the keys of a `clear` on its executor, without requests, for a client in its own thread. */
 import { expect, test, vi } from "vitest";
 import type { Bucket } from "../../../src/client/api.ts";
-import { keyOf } from "../../../src/model/base/key.ts";
+import { type Key, keyOf } from "../../../src/model/base/key.ts";
+import { keyRangeOf } from "../../../src/model/base/key-range.ts";
+import { copyRangeToSlab } from "../../../src/model/base/slab.ts";
+import { stampOf } from "../../../src/model/versions/ballots.ts";
+import type { Versions } from "../../../src/model/versions/versions.ts";
+import type { ListedKey } from "../../../src/protocol/local-calls.ts";
 import { Operations } from "../../../src/server/requests/operations.ts";
 import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import { fill } from "../consistent/scenario.ts";
@@ -18,13 +23,46 @@ function runSole(body: (s: BucketScenario, bucket: Bucket<unknown>) => Promise<v
   });
 }
 
+function nodeOf({ cluster }: BucketScenario) {
+  cluster.timeline.markAsyncWork();
+  return cluster.hostOf(1)!.incarnation!;
+}
+
+function textOf({ bytes }: Key): string {
+  return `${Buffer.from(bytes)}`;
+}
+
 /** Returns a function that lists the keys which the executor has been asked to delete without a request. */
-function recordDeletes({ cluster }: BucketScenario): () => string[] {
-  const spy = vi.spyOn(cluster.hostOf(1)!.incarnation!.executor, "update");
-  return () =>
-    spy.mock.calls.flatMap(([key, { kind }]) =>
-      kind === "delete" ? `${Buffer.from(key.bytes)}` : [],
-    );
+function recordDeletes(s: BucketScenario): () => string[] {
+  const { executor } = nodeOf(s);
+  const pages = vi.spyOn(executor, "deleteKeys");
+  const updates = vi.spyOn(executor, "update");
+  return () => [
+    ...pages.mock.calls.flatMap(([keys]) => keys.map(textOf)),
+    ...updates.mock.calls.flatMap(([key, { kind }]) => (kind === "delete" ? textOf(key) : [])),
+  ];
+}
+
+/** Returns the record on which the key's next write builds. */
+function recordOf(s: BucketScenario, name: string): Versions {
+  const records = nodeOf(s).store.newestRecords;
+  const record = records.pin(keyOf(s.kind, Buffer.from(name)));
+  records.unpin(record);
+  return records.versionsOf(record, 0);
+}
+
+/** Lists the bucket as a `clear` does, and closes the view. */
+async function listPage(s: BucketScenario) {
+  const view = nodeOf(s).store.reads.pin(s.kind)!;
+  const keys: ListedKey[] = [];
+  const listing = view.list({ range: keyRangeOf({}), reverse: false, keysOnly: true });
+  const reading = listing.read(names.length, (buffer, start, end, _value, found) => {
+    const entry = copyRangeToSlab(found!.bytes, found!.valueAt, found!.valueLength);
+    keys.push({ ...keyOf(s.kind, copyRangeToSlab(buffer, start, end - start)), entry });
+  });
+  await s.settle(Promise.resolve(reading));
+  view.close();
+  return { view, keys };
 }
 
 /** Starts a clear, and returns once its page waits for a disk whose syncs take `syncMs`. */
@@ -87,14 +125,50 @@ test("a tombstone keeps the receipt of another client's write", () =>
   runSole(async (s, bucket) => {
     const other = await s.via([1]);
     await s.settle(other.increment("a"));
-    const stored = () =>
-      s.cluster
-        .hostOf(1)!
-        .incarnation!.store.newestRecords.readStored(keyOf(s.kind, Buffer.from("a")))!;
+    const stored = () => recordOf(s, "a");
     const receiptBytes = stored().receipts!.length;
     await s.settle(bucket.clear());
     expect(stored().siblings).toEqual([]);
     expect(stored().receipts).toHaveLength(receiptBytes);
+  }));
+
+test("a clear deletes plain records in one batch, and the others with an update each", () =>
+  runSole(async (s, bucket) => {
+    await s.settle(bucket.set("b", 2, { ttlMs: 60_000 }));
+    await s.settle(bucket.set("c", "x".repeat(4_096)));
+    const { executor, store } = nodeOf(s);
+    const updates = vi.spyOn(executor, "update");
+    const batches = vi.spyOn(store.newestRecords, "writeAtomically");
+    expect(await s.settle(bucket.clear())).toBe(4);
+    expect(updates.mock.calls.map(([key]) => textOf(key))).toEqual(["b", "c"]);
+    const batched = batches.mock.calls.map(([entries]) => entries.map(({ key }) => textOf(key)));
+    expect(batched).toEqual([["a", "d"]]);
+    expect(await valuesOf(s, bucket)).toEqual(absent);
+    expect(await s.settle(bucket.count())).toBe(0);
+  }));
+
+test("a page keeps the receipt of a write that follows its listing", () =>
+  runSole(async (s) => {
+    const { view, keys } = await listPage(s);
+    expect(view.isCurrent).toBe(true);
+    await s.settle((await s.via([1])).increment("a"));
+    const { executor, store } = nodeOf(s);
+    expect(executor.deleteKeys(keys, view)!.skipped.size).toBe(0);
+    await s.settle(store.newestRecords.idle());
+    const { siblings, receipts } = recordOf(s, "a");
+    expect(siblings).toEqual([]);
+    expect(receipts).toBeDefined();
+  }));
+
+test("each clear of a key raises the stamp that WATCH compares", () =>
+  runSole(async (s, bucket) => {
+    const clearAndReadStamp = async () => {
+      await s.settle(bucket.clear());
+      return stampOf(recordOf(s, "a"))!.counter;
+    };
+    const first = await clearAndReadStamp();
+    await s.settle(bucket.setMany(names.map((name) => [name, 1] as const)));
+    expect(await clearAndReadStamp()).toBeGreaterThan(first + names.length);
   }));
 
 test("a call during a page follows it, and deletes its key no second time", () =>
@@ -201,5 +275,6 @@ test("a listener deletes a page only if its caller may delete every key", () =>
     expect(await valuesOf(s, bucket)).toEqual([undefined, 1, 1, 1]);
     const deletes = recordDeletes(s);
     await deleteAs("write", "");
-    expect(deletes()).toEqual(names);
+    expect(new Set(deletes())).toEqual(new Set(names));
+    expect(await valuesOf(s, bucket)).toEqual(absent);
   }));
