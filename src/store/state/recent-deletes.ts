@@ -21,20 +21,25 @@ export class RecentDeletes {
   /** Call with a key's tombstone, and with the last record of a key that tombstone GC removes. */
   add(key: Key, record: Versions): void {
     const stamp = stampOf(record);
-    const known = this.#tombstones[key.low % slotCount]?.vector[0];
+    const known = this.#tombstones[slotOf(key)]?.vector[0];
     if (stamp === undefined || (known !== undefined && compareDots(known, stamp) >= 0)) return;
     // Saves the keys of a `clear`, which share one tombstone, a copy each.
     if (isBareTombstone(record)) {
-      this.#tombstones[key.low % slotCount] = record;
+      this.#tombstones[slotOf(key)] = record;
       return;
     }
     const time = (record.siblings.at(-1) ?? record.vector.at(-1))!.time;
     const vector = [{ actor: stamp.actor, counter: stamp.counter, time }];
-    this.#tombstones[key.low % slotCount] = { ...noVersions, vector };
+    this.#tombstones[slotOf(key)] = { ...noVersions, vector };
   }
 
   /** Returns a tombstone that is at least as new as the last delete of a key without a record. */
   tombstoneOf(key: Key): Versions {
-    return this.#tombstones[key.low % slotCount] ?? noVersions;
+    return this.#tombstones[slotOf(key)] ?? noVersions;
   }
+}
+
+/** V8 computes `%` of a number above 2^31 in floating point, which is slower than a mask. */
+function slotOf({ low }: Key): number {
+  return low & (slotCount - 1);
 }
