@@ -27,8 +27,7 @@ interface Header {
 interface ScanResults {
   readonly gcStats: SavedGcStatistics;
   readonly hints: SavedHintCounts;
-  /** A file of 0.7.0 lacks this field, so the data must be scanned for locks. */
-  readonly locks?: readonly SavedLock[];
+  readonly locks: readonly SavedLock[];
   /** By partition, the watermark that the trees and statistics reflect. */
   readonly swept: readonly WatermarkUpdate[];
   /** The partitions whose trees follow the header. The other trees are empty. */
@@ -36,7 +35,7 @@ interface ScanResults {
 }
 
 /** Raise this if a required field or the key digest changes. The next start then scans the data. */
-const summaryVersion = 5;
+const summaryVersion = 6;
 /** The oldest summary whose change log this release reads. Watches resume across such an upgrade. */
 const changeLogVersionMin = 2;
 const lengthBytes = 4;
@@ -82,7 +81,7 @@ export function loadSummary(context: StoreContext): boolean {
   const isKnown = version >= changeLogVersionMin && version <= summaryVersion;
   if (!isKnown || header.partitions !== partitions) return false;
   if (changes !== undefined) context.changes.load(changes);
-  if (scanned?.locks === undefined || version !== summaryVersion) return false;
+  if (scanned === undefined || version !== summaryVersion) return false;
   gcStats.load(scanned.gcStats, context.clock.now());
   hints.load(scanned.hints);
   context.locks.load(scanned.locks);

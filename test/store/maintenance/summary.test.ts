@@ -137,21 +137,12 @@ function readSummary(disk: MemoryDisk) {
   return { header: JSON.parse(file.toString("utf8", jsonOffset, end)), trees: file.subarray(end) };
 }
 
-/** Replaces the summary by one of version 3, which has no bucket digests. */
+/** Replaces the summary by one of release 0.7.0, which has no locks and no expiry times. */
 async function useEarlierLayout(disk: MemoryDisk): Promise<void> {
   const { header, trees } = readSummary(disk);
-  header.version = 3;
-  header.scanned.gcStats.bucketDigests = undefined;
-  writeSummary(disk, header, trees);
-}
-
-async function omitLocks(disk: MemoryDisk): Promise<void> {
-  const { header, trees } = readSummary(disk);
+  header.version = 5;
   header.scanned.locks = undefined;
-  writeSummary(disk, header, trees);
-}
-
-function writeSummary(disk: MemoryDisk, header: object, trees: Uint8Array): void {
+  header.scanned.gcStats.expiries = undefined;
   const json = Buffer.from(JSON.stringify(header));
   const file = Buffer.concat([disk.bytesOf(path).subarray(0, jsonOffset), json, trees]);
   writeU32(file, jsonOffset - 4, json.length);
@@ -160,7 +151,7 @@ function writeSummary(disk: MemoryDisk, header: object, trees: Uint8Array): void
 }
 
 // If the fields change, raise `summaryVersion`. Otherwise a new build would load an earlier build's summary.
-test("version 5 of the summary has a fixed set of fields", async () => {
+test("version 6 of the summary has a fixed set of fields", async () => {
   const opened = await openFilled();
   await stop(opened);
   const { version, scanned } = readSummary(opened.disk).header;
@@ -180,6 +171,7 @@ test("version 5 of the summary has a fixed set of fields", async () => {
         "byPartition",
         "markedLeaves",
         "buckets",
+        "expiries",
         "bucketDigests",
       ],
       "partition": [
@@ -200,7 +192,7 @@ test("version 5 of the summary has a fixed set of fields", async () => {
         "swept",
         "trees",
       ],
-      "version": 5,
+      "version": 6,
     }
   `);
 });
@@ -245,7 +237,6 @@ test.each<[string, (disk: MemoryDisk) => Promise<unknown>]>([
     },
   ],
   ["a build with another layout has written it", useEarlierLayout],
-  ["0.7.0 has written it, without the locks", omitLocks],
   ...longOnly([
     "it is truncated",
     async (disk) => disk.replace(path, disk.bytesOf(path).slice(0, 3)),
