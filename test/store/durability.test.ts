@@ -5,6 +5,8 @@
 import { describe, expect, test, vi } from "vitest";
 import type { Engine } from "../../native-free-engine/index.ts";
 import { ClusterError } from "../../src/errors.ts";
+import type { Failed } from "../../src/model/base/failure.ts";
+import type { Entry } from "../../src/model/versions/versions.ts";
 import { encodeRing } from "../../src/protocol/codec/ring.ts";
 import { Store } from "../../src/store/store.ts";
 import { membersOf, ringOf } from "../core/harness/rings.ts";
@@ -68,17 +70,37 @@ test("a write that is being committed at a watch's first poll is reported", asyn
 
 describe("an atomic write", () => {
   const keys = ["a", "b", "c"].map((name) => keyFrom(name));
-  const writesOf = (value: string) =>
-    keys.map((key) => ({ key, versions: remoteWrite(value), round: 0 }));
+  const entriesOf = (value: string): Entry[] =>
+    keys.map((key) => ({ key, versions: remoteWrite(value) }));
   const readAll = async (store: Store) =>
     (await Promise.all(keys.map((key) => readVersions(store, key)))).flatMap(valuesIn);
 
+  /** Writes the entries as the executor does. Resolves with the commit's failure, if it has one. */
+  function writeAtomically(
+    { newestRecords }: Store,
+    entries: readonly Entry[],
+  ): Promise<Failed | undefined> {
+    const pinned = entries.map(({ key }) => newestRecords.pin(key));
+    try {
+      const commit = newestRecords.writeAtomically(entries);
+      return new Promise((resolve) => commit.onEnd(resolve));
+    } finally {
+      for (const record of pinned) newestRecords.unpin(record);
+    }
+  }
+
+  const writeLater = (store: Store) =>
+    runWork(store, { kind: "replicate", writes: [{ ...entriesOf("later")[0]!, round: 0 }] });
+
   test("stores no record if one of them fails", async () => {
     const opened = await openStore();
-    const writes = writesOf("small").with(1, writesOf("x".repeat(17 << 20))[1]!);
-    const outcome = await runWork(opened.store, { kind: "replicate", writes, isAtomic: true });
-    expect(outcome).toMatchObject({ rejected: keys.map(() => ({ reason: { applied: "no" } })) });
-    expect(await readAll(opened.store)).toEqual([]);
+    const { store } = opened;
+    const entries = entriesOf("small").with(1, entriesOf("x".repeat(17 << 20))[1]!);
+    expect(() => writeAtomically(store, entries)).toThrow(
+      expect.objectContaining({ code: "VALUE_TOO_LARGE", applied: "no" }),
+    );
+    await writeLater(store);
+    expect(await readAll(store)).toEqual(["later"]);
     await closeStore(opened);
   });
 
@@ -86,25 +108,23 @@ describe("an atomic write", () => {
     const opened = await openStore();
     const { engine, store } = opened;
     vi.spyOn(engine, "batch").mockRejectedValueOnce(new ClusterError("DISK_FULL", "no space"));
-    const later = [{ key: keys[0]!, versions: remoteWrite("later"), round: 0 }];
-    await Promise.all([
-      runWork(store, { kind: "replicate", writes: writesOf("atomic"), isAtomic: true }),
-      runWork(store, { kind: "replicate", writes: later }),
+    const [failure] = await Promise.all([
+      writeAtomically(store, entriesOf("atomic")),
+      writeLater(store),
     ]);
+    expect(failure).toMatchObject({ code: "DISK_FULL" });
     expect(await readAll(store)).toEqual(["later"]);
     await closeStore(opened);
   });
 
-  test("reaches the engine before a later ring, even if it must wait for another write", async () => {
+  test("reaches the engine before a later ring, even if it follows a pending write", async () => {
     const opened = await openStore();
     const { disk, store } = opened;
     const bytes = encodeRing(ringOf(membersOf(2), partitions));
-    const writes = [writesOf("first"), writesOf("second")].map((one) =>
-      runWork(store, { kind: "replicate", writes: one, isAtomic: true }),
-    );
+    const writes = ["first", "second"].map((value) => writeAtomically(store, entriesOf(value)));
     await runWork(store, { kind: "save-meta", name: "ring", bytes });
     const recovered = await openStore(disk.crash({ survival: 0 }));
-    expect((await readAll(recovered.store)).filter((one) => one === "second")).toHaveLength(3);
+    expect(await readAll(recovered.store)).toEqual(["second", "second", "second"]);
     await Promise.all(writes);
     for (const one of [opened, recovered]) await closeStore(one);
   });
