@@ -251,15 +251,19 @@ describe("a scan", () => {
   });
 });
 
-describe("an export of all buckets", () => {
+describe("an export of all buckets in token order", () => {
   const options = { allBuckets: true, snapshot: false } as const;
+  /** A reply to `scanned-buckets` without a list of buckets makes the client read partitions. */
+  const noBucketList: Result = { kind: "answer", json: JSON.stringify({ n: 3 }) };
 
   test.each([1, 2, 3])(
     "reads every page of every partition with requestsMax %i",
     async (requestsMax) => {
       const { node, client } = await connectToFakeNode({ requestsMax });
-      node.answer = (command) =>
-        JSON.parse(command.arguments).after ? page("", ["b"]) : page("", ["a"], "a");
+      node.answer = (command) => {
+        if (command.name === "scanned-buckets") return noBucketList;
+        return JSON.parse(command.arguments).after ? page("", ["b"]) : page("", ["a"], "a");
+      };
       const entries = await Array.fromAsync(client.exportEntries(options));
       expect(entries.map(({ key }) => text(key)).join("")).toBe("abababab");
     },
@@ -267,12 +271,13 @@ describe("an export of all buckets", () => {
 
   test("prefetches partitions and reports their errors in scan order", async () => {
     const { node, client } = await connectToFakeNode();
-    node.answer = () => "silence";
+    node.answer = ({ name }) => (name === "scanned-buckets" ? noBucketList : "silence");
     const entries = client.exportEntries({ ...options, timeoutMs: 5_000 });
     const first = entries.next();
-    await expect.poll(() => node.requests.length).toBe(4);
+    const scans = () => node.requests.filter(({ command }) => command.name === "scan-buckets");
+    await expect.poll(() => scans().length).toBe(4);
     const reply = (at: number, result: Result): void => {
-      const { request } = node.requests[at];
+      const { request } = scans()[at];
       node.broadcast({ kind: "result", request, result, signedContext: undefined });
     };
     reply(1, refusal("FORBIDDEN"));
