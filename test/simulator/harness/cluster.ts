@@ -145,7 +145,10 @@ export class SimCluster {
         this.onEffect(node, effect);
         this.beforeEffect(node, effect);
       },
-      onExecutorCommit: (entries) => this.expirySweeps.recordEntries(entries),
+      onExecutorCommit: (node, entries) => {
+        this.keyTraffic.recordStoredKeys(this.timeline.now, node, entries.length);
+        this.expirySweeps.recordEntries(entries);
+      },
       onScript: (seed) => {
         const isSlow = this.hasSlowScripts && seed % 16 === 0;
         const ms = this.scriptMs ?? (isSlow ? seed % 997 : seed % 3);

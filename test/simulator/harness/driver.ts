@@ -36,7 +36,7 @@ export interface SimDriverDeps {
    */
   beforeEffect(node: NodeId, effect: Effect): void;
   onNotice(node: NodeId, effect: Extract<Effect, { kind: "notice" }>): void;
-  onExecutorCommit(entries: readonly Entry[]): void;
+  onExecutorCommit(node: NodeId, entries: readonly Entry[]): void;
   /** Returns the time that the script takes. */
   onScript(seed: number): number;
   onDownChanged(incarnation: SimIncarnation): void;
@@ -85,7 +85,7 @@ export class SimDriver {
     };
     // The checkers treat the executor's records like those that a leader has sent to this replica.
     incarnation.onExecutorCommit = (entries) => {
-      this.#deps.onExecutorCommit(entries);
+      this.#deps.onExecutorCommit(host.id, entries);
       const writes = entries.map((entry) => ({ ...entry, round: 0 }));
       checkStoreResult({ kind: "replicate", writes }, { kind: "replicated", rejected: [] });
     };

@@ -43,8 +43,12 @@ export class KeyTraffic {
   }
 
   recordStoreWork(at: number, node: NodeId, work: StoreWork): void {
-    if ("writes" in work) this.#stored.push({ at, node, count: work.writes.length });
-    if (work.kind === "merge") this.#stored.push({ at, node, count: work.entries.length });
+    if ("writes" in work) this.recordStoredKeys(at, node, work.writes.length);
+    if (work.kind === "merge") this.recordStoredKeys(at, node, work.entries.length);
+  }
+
+  recordStoredKeys(at: number, node: NodeId, count: number): void {
+    this.#stored.push({ at, node, count });
   }
 
   storedKeysMax(from: number, to: number): number {
