@@ -73,13 +73,18 @@ export class UnrefilledKeys implements UnrefilledKeysView {
     if (entries.length === 0) return undefined;
     const unindexed = entries.find(({ isIndexed }) => !isIndexed);
     if (unindexed !== undefined) throw lostKeysError(unindexed);
-    const check = (tokenEntry: Uint8Array | undefined, keyEntry: Uint8Array | undefined): undefined => {
+    const check = (
+      tokenEntry: Uint8Array | undefined,
+      keyEntry: Uint8Array | undefined,
+    ): undefined => {
       if (holdsHeader(tokenEntry) || keyEntry !== undefined) throw lostKeysError(entries[0]!);
     };
     const { engine } = this.#deps;
     const readKeyEntry = (tokenEntry: Uint8Array | undefined): undefined | Promise<undefined> => {
       const keyEntry = getDirect(engine, encodeIndexKey(key));
-      return keyEntry instanceof Promise ? keyEntry.then((found) => check(tokenEntry, found)) : check(tokenEntry, keyEntry);
+      return keyEntry instanceof Promise
+        ? keyEntry.then((found) => check(tokenEntry, found))
+        : check(tokenEntry, keyEntry);
     };
     // The token entry is read first, because a rebuild of the index replaces the header by a key entry.
     const tokenEntry = getDirect(engine, encodeRecordKey(key, selfTarget));
