@@ -10,8 +10,8 @@ import type { Hash, NodeId, Partition } from "../../../src/model/base/ids.ts";
 import { Ring } from "../../../src/model/ring/ring.ts";
 import type { RingState } from "../../../src/model/ring/ring-state.ts";
 import type { SimCluster } from "../harness/cluster.ts";
-import { checkLiveKeys } from "./live-keys-checker.ts";
 import { checkEntries } from "./entries-checker.ts";
+import { checkLiveKeys } from "./live-keys-checker.ts";
 
 type OutcomeOf<K extends StoreOutcome["kind"]> = Extract<StoreOutcome, { readonly kind: K }>;
 
