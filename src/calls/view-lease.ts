@@ -6,8 +6,8 @@
 
 import { clearInterval, setInterval } from "../../native-free-engine/base/real-timers.ts";
 import { isClusterError, toError } from "../errors.ts";
-import { lostViewFailure, type ViewRequest, viewLeaseMs } from "../model/base/local-reads.ts";
 import type { Command, CommandOf, ResultOf } from "../protocol/commands.ts";
+import { lostViewFailure, type ViewRequest, viewLeaseMs } from "../protocol/local-reads.ts";
 import type { CallBackend } from "./backend.ts";
 import { retry } from "./retry.ts";
 

@@ -18,7 +18,6 @@ import type {
   Ticket,
 } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
-import type { ReportedExpiries } from "../model/base/local-reads.ts";
 import type { PubSubCall } from "../model/base/pubsub-messages.ts";
 import type { ScanFilter } from "../model/base/scan-filter.ts";
 import type { StoredLock } from "../model/base/stuck-locks.ts";
@@ -31,6 +30,7 @@ import type { Edit } from "../model/versions/edit.ts";
 import type { WatermarkUpdate } from "../model/versions/gc-watermark.ts";
 import type { CausalContext, Change, Dot, Entry, Versions } from "../model/versions/versions.ts";
 import type { Command, CommandOf, KeyCommand, RangeQuery, Result } from "../protocol/commands.ts";
+import type { ReportedExpiries } from "../protocol/local-reads.ts";
 import type { DigestRange, KeyDigest, Message, ReplicaStatus } from "../protocol/messages.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { DiskSpace } from "./base/disk-space.ts";

@@ -27,7 +27,6 @@ import { type Failed, failed } from "../model/base/failure.ts";
 import type { Millis, NodeId } from "../model/base/ids.ts";
 import { type Key, keyOf } from "../model/base/key.ts";
 import { deadlineMsDefault, scanPageBytesTarget } from "../model/base/limits.ts";
-import type { ReadView } from "../model/base/local-reads.ts";
 import type { Random } from "../model/base/random.ts";
 import { logIds, supports } from "../model/ring/features.ts";
 import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
@@ -53,6 +52,7 @@ import type {
   LocalTransaction,
   LocalUpdate,
 } from "../protocol/local-calls.ts";
+import type { ReadView } from "../protocol/local-reads.ts";
 import type { RedisJob, RedisOutcome } from "../redis/run.ts";
 import type { NewestRecords } from "../store/records/newest-records.ts";
 import { ExecutorBallot } from "./ballot.ts";

@@ -2,10 +2,10 @@
 
 import type { Failed } from "../model/base/failure.ts";
 import type { Key } from "../model/base/key.ts";
-import type { ReadView } from "../model/base/local-reads.ts";
 import type { KeyOperation, OperationResult } from "../model/updates/atomic.ts";
 import type { Update } from "../model/updates/update.ts";
 import type { Dot, Sibling } from "../model/versions/versions.ts";
+import type { ReadView } from "./local-reads.ts";
 
 /** The sync of one group of WAL writes. Commits succeed in the order of their writes. */
 export interface Commit {

@@ -6,7 +6,6 @@
 import type { Millis, Partition } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
 import type { KeyRange } from "../model/base/key-range.ts";
-import type { ViewRequest } from "../model/base/local-reads.ts";
 import type { SnapshotPlan } from "../model/base/snapshot.ts";
 import type { Poll } from "../model/base/watch-poll.ts";
 import type { KeyOperation } from "../model/updates/atomic.ts";
@@ -19,6 +18,7 @@ import type { Operation } from "../model/versions/operations.ts";
 import type { PutRole } from "../model/versions/sibling.ts";
 import type { TtlRecordRead } from "../model/versions/ttl-records.ts";
 import type { CausalContext, CounterBase } from "../model/versions/versions.ts";
+import type { ViewRequest } from "./local-reads.ts";
 
 export type WireCommand = WireRead | WirePut | WireUpdate | WireAtomic | WireAdmin;
 export type ClientCommand = WireRead | ClientWriteCommand | WireAdmin;

@@ -14,7 +14,6 @@ import { isClusterError } from "../errors.ts";
 import type { NodeId } from "../model/base/ids.ts";
 import type { Key } from "../model/base/key.ts";
 import type { KeyRange } from "../model/base/key-range.ts";
-import type { ReadView, ReportedExpiries } from "../model/base/local-reads.ts";
 import { rowPrefixOf } from "../model/base/rows.ts";
 import type { KeyOperation } from "../model/updates/atomic.ts";
 import type { Update } from "../model/updates/update.ts";
@@ -29,6 +28,7 @@ import type {
   LocalTransaction,
   LocalUpdate,
 } from "../protocol/local-calls.ts";
+import type { ReadView, ReportedExpiries } from "../protocol/local-reads.ts";
 import type { LocalReads } from "../store/reads/local-reads.ts";
 import type { NodeCounters } from "./metrics/counters.ts";
 import type { ProtocolStats, RequestStats } from "./metrics/request-metrics.ts";

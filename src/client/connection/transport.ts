@@ -2,10 +2,10 @@
 
 import type { NodeId } from "../../model/base/ids.ts";
 import type { KeyRange } from "../../model/base/key-range.ts";
-import type { ReadView } from "../../model/base/local-reads.ts";
 import type { RingState } from "../../model/ring/ring-state.ts";
 import type { SignVersion } from "../../protocol/codec/signed-context.ts";
 import type { LocalCalls } from "../../protocol/local-calls.ts";
+import type { ReadView } from "../../protocol/local-reads.ts";
 import type { dial } from "../../transport/sockets.ts";
 
 export interface Transport {

@@ -6,9 +6,9 @@
 import { checkedKeyBytes } from "../../calls/arguments.ts";
 import type { Context } from "../../calls/context.ts";
 import { LazyKey } from "../../model/base/key.ts";
-import type { ReadView } from "../../model/base/local-reads.ts";
 import type { Sibling } from "../../model/versions/versions.ts";
 import type { Commit } from "../../protocol/local-calls.ts";
+import type { ReadView } from "../../protocol/local-reads.ts";
 import type { Found } from "../api.ts";
 import type { LocalNode } from "../connection/transport.ts";
 import { decodedFoundOf, foundBytesOf } from "../convert/local-results.ts";

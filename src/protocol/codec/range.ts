@@ -2,9 +2,9 @@
 
 import type { Partition } from "../../model/base/ids.ts";
 import { membersMax } from "../../model/base/limits.ts";
-import { type ViewRequest, viewSteps } from "../../model/base/local-reads.ts";
 import type { SnapshotPlan, SnapshotSource } from "../../model/base/snapshot.ts";
 import type { RangeQuery } from "../commands.ts";
+import { type ViewRequest, viewSteps } from "../local-reads.ts";
 import type { MessageOf } from "../messages.ts";
 import { readBucket, readCursor, writeCursor } from "./key.ts";
 import { list, oneOf, struct, text, varint } from "./layout.ts";

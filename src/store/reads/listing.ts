@@ -23,13 +23,13 @@ import { isWorthSkipping } from "../../core/pages/expired-runs.ts";
 import { type Key, keyOf, LazyKey } from "../../model/base/key.ts";
 import { type KeyRange, rangeAfter } from "../../model/base/key-range.ts";
 import { bucketBytesMax, keyBytesMax } from "../../model/base/limits.ts";
-import type { ViewListing, ViewQuery, VisitEntry } from "../../model/base/local-reads.ts";
 import { lockSiblingOf, storedValueOf } from "../../model/versions/locks.ts";
 import type { Entry, Versions } from "../../model/versions/versions.ts";
+import type { ReadView, ViewListing, ViewQuery, VisitEntry } from "../../protocol/local-reads.ts";
 import { indexPrefixOf, rangeOfIndex } from "../encoding/keyspace.ts";
 import { holdsLastingValue, isRecordMarker } from "../encoding/record.ts";
 import { areMostlyTombstones } from "../listings/tombstone-share.ts";
-import type { View } from "./view.ts";
+import { type CursorHolder, View } from "./view.ts";
 
 /** Limits on the work of one read. */
 const examinedKeysMax = 1_024;
@@ -41,7 +41,18 @@ const noBytes = new Uint8Array(0);
 /** Holds the engine key of the entry that is being examined. All listings share it. */
 const keyBuffer = Buffer.alloc(2 + bucketBytesMax + keyBytesMax);
 
-export class Listing implements ViewListing, Disposable {
+/** A view that has at most one open listing. */
+export class ListableView extends View implements ReadView {
+  #listing: Listing | undefined;
+
+  list(query: ViewQuery): Listing {
+    this.#listing?.close();
+    this.#listing = new Listing(this, query);
+    return this.#listing;
+  }
+}
+
+export class Listing implements ViewListing, CursorHolder, Disposable {
   readonly view: View;
   isDone = false;
   /** The number of keys that the listing has found so far. */

@@ -21,9 +21,9 @@ import {
 import { ClusterError } from "../../errors.ts";
 import { failed } from "../../model/base/failure.ts";
 import type { KeyRange } from "../../model/base/key-range.ts";
-import { lostViewFailure, type ReportedExpiries } from "../../model/base/local-reads.ts";
-import type { Listing } from "./listing.ts";
-import { View, type ViewDeps, type ViewOwner } from "./view.ts";
+import { lostViewFailure, type ReportedExpiries } from "../../protocol/local-reads.ts";
+import { ListableView } from "./listing.ts";
+import type { CursorHolder, View, ViewDeps, ViewOwner } from "./view.ts";
 
 export interface LocalReadsDeps extends ViewDeps {
   /** Like `sleep`, but does not keep the process alive. */
@@ -41,7 +41,7 @@ export class LocalReads {
   readonly #deps: LocalReadsDeps;
   readonly #views = new Set<View>();
   /** The listings that have a cursor and no read in progress, least recently read first. */
-  readonly #idleListings = new Set<Listing>();
+  readonly #idleListings = new Set<CursorHolder>();
   readonly #owner: ViewOwner;
   #isChecking = false;
   #isClosed = false;
@@ -67,13 +67,13 @@ export class LocalReads {
   }
 
   /** Returns undefined if the store is closed, or cannot list keys yet. A request then reports why. */
-  pin(bucket: string, reported?: ReportedExpiries): View | undefined {
+  pin(bucket: string, reported?: ReportedExpiries): ListableView | undefined {
     if (this.#isClosed || this.#deps.index.state !== "complete") return undefined;
     return this.open(bucket, true, reported);
   }
 
   /** Like `pin`, but throws. A view that only reads single keys needs no key index. */
-  open(bucket: string, needsIndex: boolean, reported?: ReportedExpiries): View {
+  open(bucket: string, needsIndex: boolean, reported?: ReportedExpiries): ListableView {
     if (this.#isClosed) throw new ClusterError("CLOSED", "the store is closed");
     if (needsIndex) this.#deps.index.checkComplete();
     if (this.#views.size >= viewsMax)
@@ -85,7 +85,7 @@ export class LocalReads {
             `over ${viewsMax} listings were unfinished; end each listing that you start`,
           ),
         );
-    const view = new View(this.#deps, this.#owner, bucket, reported);
+    const view = new ListableView(this.#deps, this.#owner, bucket, reported);
     this.#views.add(view);
     if (!this.#isChecking) void this.#checkWhileOpen();
     return view;

@@ -7,13 +7,6 @@ import { toError } from "../../errors.ts";
 import type { Failed } from "../../model/base/failure.ts";
 import type { Millis } from "../../model/base/ids.ts";
 import { type Key, LazyKey, partitionOf } from "../../model/base/key.ts";
-import {
-  lostViewFailure,
-  type ReadView,
-  type ReportedExpiries,
-  type ViewQuery,
-  type ViewValue,
-} from "../../model/base/local-reads.ts";
 import { applyWatermark, type GcWatermark } from "../../model/versions/gc-watermark.ts";
 import { lockSiblingOf, sealedExpiry, storedValueOf } from "../../model/versions/locks.ts";
 import {
@@ -22,12 +15,16 @@ import {
   type Sibling,
   type Versions,
 } from "../../model/versions/versions.ts";
+import {
+  lostViewFailure,
+  type ReportedExpiries,
+  type ViewValue,
+} from "../../protocol/local-reads.ts";
 import type { ActorIndex } from "../encoding/actor-table.ts";
 import { borrowRecord, findMetadata, findRecord } from "../engine/read-record.ts";
 import type { ExpiredRanges } from "../listings/expired-ranges.ts";
 import type { Horizon } from "../state/expiry-horizons.ts";
 import type { StoreContext } from "../store-context.ts";
-import { Listing } from "./listing.ts";
 import { resolveLock } from "./locked-record.ts";
 
 export interface ViewDeps extends StoreContext {
@@ -41,20 +38,26 @@ export interface ViewDeps extends StoreContext {
   toCallerError(error: unknown): Error;
 }
 
+/** A listing (listing.ts), as the owner of its view sees it. */
+export interface CursorHolder {
+  readonly view: View;
+  closeCursor(): void;
+}
+
 /** What views and their listings report to `LocalReads`. */
 export interface ViewOwner {
   /** The number of reads of all views so far. */
   readCount: number;
   /** The listing has ended a read, and keeps its cursor. */
-  onIdle(listing: Listing): void;
+  onIdle(listing: CursorHolder): void;
   /** The listing has begun a read, or has closed its cursor. */
-  onBusy(listing: Listing): void;
+  onBusy(listing: CursorHolder): void;
   onClose(view: View): void;
 }
 
 const closedFailure = lostViewFailure("its view was closed");
 
-export class View implements ReadView {
+export class View {
   readonly deps: ViewDeps;
   readonly owner: ViewOwner;
   readonly bucket: string;
@@ -75,7 +78,6 @@ export class View implements ReadView {
   readonly #watermarks: readonly GcWatermark[] | undefined;
   /** Set until the writes that the snapshot shows are durable. */
   #pendingSync: Promise<void> | undefined;
-  #listing: Listing | undefined;
   #closedBecause: Failed | undefined;
 
   constructor(
@@ -111,12 +113,6 @@ export class View implements ReadView {
     const { idleWriteCount, deps } = this;
     if (idleWriteCount === undefined || !deps.isSound()) return false;
     return idleWriteCount === deps.expiredRanges.idleWriteCount;
-  }
-
-  list(query: ViewQuery): Listing {
-    this.#listing?.close();
-    this.#listing = new Listing(this, query);
-    return this.#listing;
   }
 
   get(bytes: Uint8Array): ViewValue | Promise<ViewValue> {

@@ -1,10 +1,10 @@
 import { expect, onTestFinished, test } from "vitest";
 import { keyRangeOf } from "../../../src/model/base/key-range.ts";
-import type { ReadView, ViewListing } from "../../../src/model/base/local-reads.ts";
-import { viewLeaseMs } from "../../../src/model/base/local-reads.ts";
 import { noVersions } from "../../../src/model/versions/versions.ts";
 import { encodeRing } from "../../../src/protocol/codec/ring.ts";
 import type { CommandOf } from "../../../src/protocol/commands.ts";
+import type { ReadView, ViewListing } from "../../../src/protocol/local-reads.ts";
+import { viewLeaseMs } from "../../../src/protocol/local-reads.ts";
 import { encodeIndexKey } from "../../../src/store/encoding/keyspace.ts";
 import { viewsMax } from "../../../src/store/reads/local-reads.ts";
 import { ExpiryTimes, expiryTimesMax } from "../../../src/store/state/expiry-times.ts";

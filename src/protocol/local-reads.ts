@@ -1,10 +1,10 @@
 /** The reads of a sole member's consistent buckets, as their callers see them (store/reads/). */
 
-import type { CursorEntry } from "../../../native-free-engine/base/cursor.ts";
-import type { Sibling, Versions } from "../versions/versions.ts";
-import { type Failed, failed } from "./failure.ts";
-import type { Key } from "./key.ts";
-import type { KeyRange } from "./key-range.ts";
+import type { CursorEntry } from "../../native-free-engine/base/cursor.ts";
+import { type Failed, failed } from "../model/base/failure.ts";
+import type { Key } from "../model/base/key.ts";
+import type { KeyRange } from "../model/base/key-range.ts";
+import type { Sibling, Versions } from "../model/versions/versions.ts";
 
 /**
  * Receives one key, as `keyBuffer[keyStart, keyEnd)`, and its value unless the listing has `keysOnly`.
