@@ -130,6 +130,10 @@ test("after a change of owners, the leaders of two data centres keep their terms
   const { cluster } = scenario;
   await cluster.admin(2, "bucket-create", { name: "leases", consistent: true });
   await leave(cluster, 3);
+  // A further epoch erases the removal from the ring, and ends all terms. The limit keeps the load
+  // within the 10 s in which former owners get claims.
+  const isErased = () => cluster.ring.recentRemovals === undefined && cluster.isStable;
+  expect(await cluster.pollUntil(isErased, 4_000)).toBe(true);
   let elections = 0;
   const problems = await problemsDuring(scenario, async () => {
     cluster.onEffect = (_, effect) => {
