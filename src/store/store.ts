@@ -31,7 +31,7 @@ import { isSoleMember, type RingState } from "../model/ring/ring-state.ts";
 import { VectorPruner } from "../model/versions/vector-pruner.ts";
 import { decodeRing } from "../protocol/codec/ring.ts";
 import { ActorTable } from "./encoding/actor-table.ts";
-import { decodeRecordKey, metaKey, rangeOfPartition, selfTarget } from "./encoding/keyspace.ts";
+import { decodeRecordKey, metaKey, rangeOfPartition } from "./encoding/keyspace.ts";
 import { type Layout, layoutOf, mayOmitHeaders } from "./encoding/placement.ts";
 import { ensureStoreFormat, ringWrites } from "./encoding/store-format.ts";
 import { scanBatches } from "./engine/scan-batches.ts";
@@ -252,7 +252,7 @@ export class Store {
         sleep: options.sleep ?? sleep,
         newId: newActor,
         now: () => context.clock.now(),
-        read: (key) => this.#records.read(key, selfTarget),
+        read: (key) => this.#records.readForWatch(key),
         mayBeWriting: (key) => this.#records.cache.mayHave(key),
         list: (bucket, range, limit) =>
           readRangePage(context, {

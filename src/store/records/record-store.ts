@@ -154,6 +154,18 @@ export class RecordStore {
     return record.then((bytes) => this.#toVersions(key, target, bytes));
   }
 
+  /**
+   * Like `read`, but a recent delete stands in for a tombstone that a sole member has omitted. Its stamp
+   * lets a watcher order the delete without a read. That stamp may be another key's, and above the stamp
+   * of this key's pending write. A key with a pending write therefore gets no stand-in.
+   */
+  readForWatch(key: Key): Versions | Promise<Versions> {
+    const versions = this.read(key, selfTarget);
+    if (versions !== noVersions || !this.layout.omitsHeaders) return versions;
+    if (this.cache.find(key, selfTarget)?.lastWrite !== undefined) return versions;
+    return this.recentDeletes?.tombstoneOf(key) ?? versions;
+  }
+
   #toVersions(
     key: Key,
     target: NodeId,

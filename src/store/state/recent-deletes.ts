@@ -1,7 +1,7 @@
 /**
  * Stands in for the tombstones that a sole member does not store (encoding/placement.ts). Redis's `WATCH` and
- * a transaction use a tombstone's stamp to see that an absent key has changed. The check for late writes uses
- * its time.
+ * a transaction use a tombstone's stamp to see that an absent key has changed. A watcher uses the stamp to order
+ * a delete, and the check for late writes uses the tombstone's time.
  *
  * The table has a fixed number of slots, each with the newest delete of all the keys that hash to it. So the
  * stamp of an absent key changes with each of its deletes, and sometimes with that of another key. The check

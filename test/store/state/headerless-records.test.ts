@@ -4,8 +4,10 @@ import { EngineError } from "../../../native-free-engine/errors.ts";
 import { rootQuery } from "../../../src/core/events.ts";
 import type { Key } from "../../../src/model/base/key.ts";
 import { seededRandom } from "../../../src/model/base/random.ts";
+import type { LogPosition } from "../../../src/model/base/watch-poll.ts";
+import { Ring } from "../../../src/model/ring/ring.ts";
 import { stampOf } from "../../../src/model/versions/ballots.ts";
-import type { Entry, Versions } from "../../../src/model/versions/versions.ts";
+import { type Entry, noVersions, type Versions } from "../../../src/model/versions/versions.ts";
 import { encodeRing } from "../../../src/protocol/codec/ring.ts";
 import { markIncomplete } from "../../../src/store/offline/mark-incomplete.ts";
 import type { StoreOptions } from "../../../src/store/store.ts";
@@ -109,6 +111,34 @@ test("the executor sees the stamp and the time of a tombstone that is not stored
       consistentWrite(undefined, counter),
     ]);
   }
+  await closeStore(opened);
+});
+
+test("a poll reports a tombstone that is not stored, unless its key has a pending write", async () => {
+  const opened = await openLocal();
+  const ring = new Ring(ringOf(membersOf(1), partitions), 1);
+  const selection = { watch: "w", mode: "now", bucket: key.bucket, keys: [key.bytes] } as const;
+  const poll = (position: LogPosition | undefined) =>
+    runWork(opened.store, {
+      kind: "changes",
+      poll: { ...selection, position, epoch: 1, wantsStates: true },
+      ring,
+    });
+  const { position } = await poll(undefined);
+  await write(opened, key, consistentWrite("v", 1));
+  await write(opened, key, consistentWrite(undefined, 2));
+  const reported = async () => (await poll(position)).records?.[0]?.versions;
+  expect(await reported()).toEqual(consistentWrite(undefined, 2));
+
+  // The engine still lacks the key, but the table of recent deletes has stamp 4, above the value's.
+  const { newestRecords } = opened.store;
+  const record = newestRecords.pin(key);
+  newestRecords.write(key, consistentWrite("v", 3));
+  newestRecords.write(key, consistentWrite(undefined, 4));
+  newestRecords.unpin(record);
+  expect(await reported()).toEqual(noVersions);
+  await newestRecords.idle();
+  expect(await reported()).toEqual(consistentWrite(undefined, 4));
   await closeStore(opened);
 });
 
