@@ -1,5 +1,5 @@
 /** Scripted faults that meet a watch at the moment that matters. */
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 import type { Bucket, WatchOptions } from "../../../src/client/api.ts";
 import type { NodeId } from "../../../src/model/base/ids.ts";
 import { watchesMax } from "../../../src/model/base/watch-poll.ts";
@@ -48,9 +48,15 @@ describe.each(["lww", "consistent"] as const)("in a bucket of kind %s", (kind) =
         for (const { key } of reads ?? writes ?? tombstones ?? [])
           used.add(Buffer.from(key.bytes).toString());
       };
+      // A sole member's executor reads the store without an effect.
+      const { newestRecords } = cluster.hostOf(1)!.incarnation!.store;
+      const spies = [vi.spyOn(newestRecords, "pin"), vi.spyOn(newestRecords, "readStored")];
       const { events } = await follow(scenario, db, { prefix: "k/" });
+      for (const { mock } of spies)
+        for (const [key] of mock.calls) used.add(Buffer.from(key.bytes).toString());
       expect(events).toEqual(["reset", "put k/live 1", "ready"]);
-      expect([...used]).toEqual(["k/live"]);
+      // A sole member's listing of a consistent bucket has the values, so the live key needs no read either.
+      expect([...used]).toEqual(kind === "consistent" && nodes === 1 ? [] : ["k/live"]);
     }),
   );
 
