@@ -221,6 +221,7 @@ export class Executor implements LocalCalls, ExecutorView {
   }
 
   tick(now: Millis): void {
+    this.#options.store.newestRecords.hasRecentFailure = false;
     this.#commands.tick(now);
     if (this.#isActive) this.#writeDueExpiries(this.#buckets, this.dueExpiries.takeRetries(now));
   }
@@ -234,6 +235,7 @@ export class Executor implements LocalCalls, ExecutorView {
       const read = lockSiblingOf(stored) ? undefined : this.#readWithoutWrite(records, key, stored);
       if (read !== undefined) return read;
     }
+    if (records.hasRecentFailure) return undefined;
     // A write keeps its key, which the caller may have borrowed.
     const copy = keyOf(key.bucket, Uint8Array.from(key.bytes));
     return readNewest(this.#newAccess(records, key.bucket), copy, true);
@@ -241,7 +243,8 @@ export class Executor implements LocalCalls, ExecutorView {
 
   update(key: Key, update: Update): LocalUpdate | LocalRefusal | undefined {
     const records = this.#recordsForCall(key.bucket);
-    if (records === undefined || records.isCongested || this.#isHeld(key)) return undefined;
+    if (records === undefined || !acceptsLocalWrites(records) || this.#isHeld(key))
+      return undefined;
     const failure = validateKey(key) ?? validateUpdate(update);
     if (failure !== undefined) return { kind: "refused", failure, commit: undefined };
     const access = this.#newAccess(records, key.bucket);
@@ -272,7 +275,7 @@ export class Executor implements LocalCalls, ExecutorView {
     if (failure !== undefined) return { kind: "refused", failure, commit: undefined };
     const { key } = operations[0]!;
     const records = this.#recordsForCall(key.bucket);
-    if (records === undefined || records.isCongested) return undefined;
+    if (records === undefined || !acceptsLocalWrites(records)) return undefined;
     for (const operation of operations) if (this.#isHeld(operation.key)) return undefined;
     const access = this.#newAccess(records, key.bucket);
     try {
@@ -386,6 +389,15 @@ function readNewest(access: KeyAccess, key: Key, mayPostpone: boolean): LocalRea
   } finally {
     access.release();
   }
+}
+
+/**
+ * A call that changes no value can still write, such as the tombstone of an expired value. If that write
+ * fails, the call runs again at once. It must then become a request, whose reruns are limited (commands.ts).
+ * Otherwise it would repeat the write forever on a full disk, and block the event loop. `read` does the same.
+ */
+function acceptsLocalWrites(records: NewestRecords): boolean {
+  return !records.isCongested && !records.hasRecentFailure;
 }
 
 function updateKey(access: KeyAccess, key: Key, update: Update): LocalUpdate | LocalRefusal {

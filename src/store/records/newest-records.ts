@@ -42,6 +42,8 @@ export class NewestRecords {
   pendingCommit: RecordsCommit | undefined;
   /** Set after a failed WAL write or sync. The engine may then show writes that are not durable. */
   fatalFailure: Failed | undefined;
+  /** Set when a commit fails. The executor clears it at each tick. */
+  hasRecentFailure = false;
   readonly #deps: NewestRecordsDeps;
   readonly #commits = new Set<RecordsCommit>();
   #pendingCount = 0;
@@ -227,6 +229,7 @@ export class NewestRecords {
     if (this.pendingCommit === commit)
       this.pendingCommit = this.#commits.size === 0 ? undefined : [...this.#commits].at(-1);
     const failure = error === undefined ? undefined : this.failureOf(error);
+    this.hasRecentFailure ||= failure !== undefined;
     if (failure !== undefined && isFatal(error))
       this.fatalFailure ??= { ...failure, applied: "no" };
     commit.end(failure);
