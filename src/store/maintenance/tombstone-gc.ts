@@ -63,12 +63,15 @@ export class StoreGc {
 
   /** Restarts a sweep that a stop or a crash interrupted. Call once the statistics are complete. */
   resumeSweep(partition: Partition): void {
-    const { watermarks, gcStats } = this.#deps;
+    const { watermarks, gcStats, horizons } = this.#deps;
     const { round, expiredBefore } = watermarks.get(partition);
     const { needsSweep, earliestExpiryAt } = gcStats.get(partition);
     // Check for expired values too. Other replicas have already removed them, so keeping them
     // here would make the Merkle trees differ.
-    const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= expiredBefore;
+    // GC can also remove the values that an expiry horizon covers. The startup scan counts them with
+    // the time `sealedExpiry`, but a summary may have their original expiry times.
+    const removableUntil = Math.max(expiredBefore, horizons.sealedUntil);
+    const hasExpiredValues = earliestExpiryAt > 0 && earliestExpiryAt <= removableUntil;
     if (round > 0 && (needsSweep || hasExpiredValues)) this.#scheduleSweep(partition);
   }
 

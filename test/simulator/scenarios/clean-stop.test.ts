@@ -1,6 +1,8 @@
 /** Nodes that stop cleanly start from their summary, and the cluster repairs and collects as before. */
 import { expect, test } from "vitest";
+import type { StoreOutcome, StoreWork } from "../../../src/core/events.ts";
 import { checkSummary } from "../checkers/summary-checker.ts";
+import { runInBucket } from "../client/scenario.ts";
 import { SimCluster } from "../harness/cluster.ts";
 import { readGcStates } from "../harness/gc-state.ts";
 import { readReplicas } from "../harness/inspect.ts";
@@ -54,3 +56,26 @@ test("a table that is lost while the node is stopped invalidates its summary", a
     Array.from({ length: 3 * keys.length }, () => ["value"]),
   );
 });
+
+test("a start removes the values below an expiry horizon, with a summary as without one", () =>
+  runInBucket("consistent", { nodes: 1, partitions: 2 }, async (s) => {
+    const { cluster } = s;
+    const run = (work: StoreWork) =>
+      s.settle(new Promise<StoreOutcome>((done) => cluster.storeOf(1).run(work, done)));
+    const bucket = await s.via([1]);
+    await s.settle(Promise.all(keys.map((key) => bucket.set(key, 1, { ttlMs: 1_000 }))));
+    // The watermark covers the writes, but its cutoff precedes their expiry.
+    const expiredBefore = Math.floor(cluster.clockOf(1).wall());
+    for (const partition of [0, 1]) {
+      const counters = await run({ kind: "actor-counters", partition });
+      if (counters.kind !== "actor-counters") throw new Error(`unexpected ${counters.kind}`);
+      const watermark = { round: counters.promised + 1, events: counters.events, expiredBefore };
+      await run({ kind: "promise-round", partition, round: watermark.round });
+      await run({ kind: "install-watermark", partition, watermark });
+    }
+    await cluster.run(1_500);
+    // This read stores a horizon, which covers the other keys.
+    expect((await s.settle(bucket.get(keys[0]!))).value).toBeUndefined();
+    await cluster.stop(1);
+    expect(await checkSummary(cluster, 1)).toBe(true);
+  }));
